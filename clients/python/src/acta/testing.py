@@ -159,7 +159,8 @@ class Server:
 
     def _start(self, stack: ExitStack, *arguments: str) -> str | None:
         """Return the server's URL. If it does not start, the log says why."""
-        command = [*self._command, "serve", "--listen", "127.0.0.1:0", *arguments]
+        opening = [] if "--allow-anonymous" in arguments else ["--allow-anonymous"]
+        command = [*self._command, "serve", "--listen", "127.0.0.1:0", *opening, *arguments]
         with (self._folder / "log").open("wb") as log:
             process = ServerProcess(command, environment=self._environment, folder=self._folder, log=log)
             stack.callback(process.kill)

@@ -45,7 +45,8 @@ class BaseClient:
           `sqlite:acta.db` or `postgres://HOST/DATABASE`, the first request starts a private server, which ends with
           this process. A server's URL may have a path. A percent-encoded user and password in it are sent in place of
           the token, for a reverse proxy.
-        - `token` is for a server, and `ACTA_TOKEN` by default.
+        - `token` is for a server, and `ACTA_TOKEN` by default. Without one, the client finds the secret of an
+          `orchestrator serve` that the same user runs on this machine.
         - `retry_for` is how long network errors and 503 responses are retried before `Unavailable` is raised.
         - `timeout` is the longest that a request takes with its retries, after which it raises `CallTimedOut`. The
           default is `retry_for`, but at least 10 seconds, and up to 130 for a large batch. It bounds neither a name

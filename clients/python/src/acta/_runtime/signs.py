@@ -18,6 +18,8 @@ if sys.platform == "win32":
     import tempfile
     from contextlib import suppress
 
+    _SHARING_VIOLATION = 32
+
     def folders() -> list[str]:
         return [os.path.join(tempfile.gettempdir(), "acta-workers")]
 
@@ -32,6 +34,14 @@ if sys.platform == "win32":
         with suppress(OSError):
             _open_alone(path)
             return True
+        return False
+
+    def is_listening(path: str) -> bool:
+        """Whether a server holds this sign now."""
+        try:
+            _open_alone(path)
+        except OSError as error:
+            return error.winerror == _SHARING_VIOLATION
         return False
 
     def _open_alone(path: str) -> None:
@@ -62,6 +72,14 @@ else:
     def is_dead(path: str) -> bool:
         """Node holds a stream socket, and gVisor refuses a probe of the wrong type even while the socket is open."""
         return _refuses(path, socket.SOCK_DGRAM) and _refuses(path, socket.SOCK_STREAM)
+
+    def is_listening(path: str) -> bool:
+        """Whether a server holds this sign now. Raises OSError if that is unknown."""
+        try:
+            _probe(path, socket.SOCK_STREAM)
+        except (BlockingIOError, ConnectionRefusedError) as error:
+            return isinstance(error, BlockingIOError)  # Its backlog is full.
+        return True
 
     def _refuses(path: str, kind: socket.SocketKind) -> bool:
         try:

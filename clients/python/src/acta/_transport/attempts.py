@@ -121,6 +121,8 @@ class Attempts:
             # A starting worker may have a death to report. That must not decide whether it stops at a fault.
             self._endpoint.has_answered |= self._request.path != "/workers/deaths"
             return outcome
+        if self._had_old_secret(outcome):
+            return 0.0
         error = _error_of(outcome, self._endpoint)
         if self._request.unmarked_body and refuses_typed(error):
             self._content, self._request.unmarked_body = encode(self._request.unmarked_body()), None
@@ -153,6 +155,12 @@ class Attempts:
         if pause >= left and self._deadline != self._request.deadline:
             raise CallTimedOut(f"the call timed out: {error}")
         return min(pause, left)
+
+    def _had_old_secret(self, outcome: httpx.Response | httpx.TransportError) -> bool:
+        local = self._endpoint.local
+        if not (local and isinstance(outcome, httpx.Response) and outcome.status_code == 401):
+            return False
+        return monotonic() < self._deadline and local.has_other_secret(outcome.request)
 
     def _may_pass(self, error: Exception) -> bool:
         """Whether a robot should take this error for a temporary one.

@@ -62,19 +62,18 @@ class Connections:
     def request(self, deadline: float, **options: Any) -> httpx.Response:
         _request.deadline = deadline
         try:
-            if private := self._private_for(options):
-                options = _sent_to(private.address(min(options["timeout"].read, deadline - monotonic())), options)
-            return exchange(self._clients.get(), extensions={"trace": _watch_stream}, **options)
+            private = self._private_for(options)
+            address = private and private.address(min(options["timeout"].read, deadline - monotonic()))
+            return exchange(self._clients.get(), **self._addressed(address, options, trace=_watch_stream))
         except BaseException as error:
             raise _without_frames(error) from None
 
     async def request_async(self, deadline: float, is_held: bool, **options: Any) -> httpx.Response:
         async def send() -> httpx.Response:
             async with nullcontext() if is_held else pool.turn():
-                if private := self._private_for(options):
-                    address = await private.address_async(options["timeout"].read)
-                    return await exchange_async(pool.client, **_sent_to(address, options))
-                return await exchange_async(pool.client, **options)
+                private = self._private_for(options)
+                address = private and await private.address_async(options["timeout"].read)
+                return await exchange_async(pool.client, **self._addressed(address, options))
 
         pool = self._pool_of_loop()
         with Delays(pool.watch) as delays:
@@ -97,6 +96,16 @@ class Connections:
     def _private_for(self, options: dict[str, Any]) -> PrivateServer | None:
         """The test kit may have sent the request elsewhere."""
         return self._endpoint.private if options["url"].startswith(PRIVATE_URL) else None
+
+    def _addressed(self, private: Address | None, options: dict[str, Any], **extensions: Any) -> dict[str, Any]:
+        """Add the address and the secret of a private server, or of this user's own server."""
+        endpoint, url, headers = self._endpoint, options["url"], options["headers"]
+        if address := private or (endpoint.local and endpoint.local.address()):
+            url = address.url + url.removeprefix(endpoint.url)
+            headers = httpx.Headers({**headers, "Authorization": f"Bearer {address.token}"})
+            if url.startswith("https:"):  # The certificate is for the URL's host, and not for its IP.
+                extensions["sni_hostname"] = httpx.URL(endpoint.url).host
+        return {**options, "url": url, "headers": headers, "extensions": extensions}
 
     def _pool_of_loop(self) -> "_LoopPool":
         """A connection works only on the loop that opened it."""
@@ -146,11 +155,6 @@ def _skip_answers_without_cookies(cookies: httpx.Cookies) -> None:
     extract = cookies.extract_cookies
     # A subclass would not do, because httpx copies a client's cookies into its own class.
     vars(cookies)["extract_cookies"] = lambda answer: extract(answer) if "set-cookie" in answer.headers else None
-
-
-def _sent_to(address: Address, options: dict[str, Any]) -> dict[str, Any]:
-    headers = httpx.Headers({**options["headers"], "Authorization": f"Bearer {address.token}"})
-    return {**options, "url": address.url + options["url"].removeprefix(PRIVATE_URL), "headers": headers}
 
 
 def _without_frames(error: BaseException) -> BaseException:

@@ -12,6 +12,7 @@ import httpx
 
 from .._runtime.logger import logger
 from .._version import __version__
+from .local_server import LocalServer
 from .private import PRIVATE_URL, PrivateServer, is_database_url, private_server
 from .proxies import find_proxy
 
@@ -26,6 +27,8 @@ class Endpoint:
         self.has_answered = False
         self._token = token or os.environ.get("ACTA_TOKEN") or ""
         self._proxy: httpx.URL | None = None
+        # Set for a server's URL without credentials.
+        self.local: LocalServer | None = None
         self._find_private: Callable[[], PrivateServer] | None = None
         url = url or os.environ.get("ACTA_URL") or DEFAULT_URL
         if is_database_url(url):
@@ -39,7 +42,7 @@ class Endpoint:
     def use_private(self, find: Callable[[], PrivateServer]) -> None:
         """Send each request to the private server that `find` returns then."""
         self._find_private, self._fault, self._token, self._proxy = find, None, "", None
-        self.url, self._url = PRIVATE_URL, httpx.URL(PRIVATE_URL)
+        self.url, self._url, self.local = PRIVATE_URL, httpx.URL(PRIVATE_URL), None
 
     @property
     def private(self) -> PrivateServer | None:
@@ -69,6 +72,8 @@ class Endpoint:
             return "the token has invalid characters; use one from `orchestrator tokens create`"
         # Without the credentials, because httpx logs each request's URL.
         self.url = str(self._url.copy_with(userinfo=b"")).rstrip("/")
+        if not (self._url.userinfo or self._token.strip()):
+            self.local = LocalServer(self._url)
         if isinstance(proxy := find_proxy(self._url), str):
             return proxy
         self._proxy = proxy

@@ -24,7 +24,7 @@ from .launcher import HOW_TO_INSTALL, Address, ServerProcess, find_binary
 PRIVATE_URL = "http://private-server.invalid"
 
 # These pass, unlike the other reasons why a program does not start.
-_SHORTAGES = {errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ETXTBSY}
+SHORTAGES = {errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ETXTBSY}
 _USAGE_ERROR = 2
 
 _servers: "weakref.WeakValueDictionary[tuple[str, str], PrivateServer]" = weakref.WeakValueDictionary()
@@ -123,7 +123,7 @@ def _start() -> ServerProcess:
     try:
         return ServerProcess([binary, "private-server"], on_death=_log_death)
     except OSError as error:
-        if isinstance(error, BlockingIOError) or error.errno in _SHORTAGES:
+        if isinstance(error, BlockingIOError) or error.errno in SHORTAGES:
             raise httpx.ConnectError(f"it could not be started: {error}") from None
         raise UnusableBinary(f"{binary} cannot run here ({error.strerror}); {HOW_TO_INSTALL}") from None
 

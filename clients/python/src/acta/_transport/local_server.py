@@ -1,0 +1,63 @@
+"""Finds the secret of this user's own `orchestrator serve`, for a client without a token."""
+
+import ipaddress
+import os
+from contextlib import suppress
+
+import httpx
+
+from .._runtime.signs import folders, is_listening, is_private
+from .launcher import Address
+from .private import SHORTAGES
+
+_Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
+
+
+class LocalServer:
+    """The servers that a URL may name on this machine. For another machine's URL there are none."""
+
+    def __init__(self, url: httpx.URL) -> None:
+        port = url.port or (443 if url.scheme == "https" else 80)
+        # By the name of its sign. The URL has the IP, because `localhost` may also lead to another user's listener.
+        self._urls = {
+            f"server-{ip}-{port}".replace(".", "-").replace(":", "-"): str(url.copy_with(host=str(ip))).rstrip("/")
+            for ip in _loopback_ips(url.host)
+        }
+
+    def address(self) -> Address | None:
+        """Ask before each request. Once the server has ended, any user's program may take its port."""
+        for name, url in self._urls.items():
+            for folder in folders():
+                if secret := _live_secret(folder, name):
+                    return Address(url, secret)
+        return None
+
+    def has_other_secret(self, refused: httpx.Request) -> bool:
+        """Whether the server has started or ended since this request was made."""
+        with suppress(httpx.ConnectError):
+            address = self.address()
+            return bool(refused.headers.get("authorization") != (address and f"Bearer {address.token}"))
+        return True
+
+
+def _loopback_ips(host: str) -> list[_Ip]:
+    if host.rstrip(".") == "localhost":
+        return [ipaddress.ip_address("127.0.0.1"), ipaddress.ip_address("::1")]
+    try:
+        ip = ipaddress.ip_address(host)
+    except ValueError:
+        return []
+    ip = getattr(ip, "ipv4_mapped", None) or ip
+    return [ip] if ip.is_loopback else []
+
+
+def _live_secret(folder: str, name: str) -> str | None:
+    sign = f"{folder}/{name}"
+    try:
+        if os.access(sign, os.F_OK) and is_private(folder) and is_listening(sign):
+            with open(f"{sign}.secret", "rb", buffering=0) as file:
+                return file.read().decode("ascii", "ignore").strip()
+    except OSError as error:
+        if error.errno in SHORTAGES:  # Without the secret, the request would be refused for good.
+            raise httpx.ConnectError(f"its secret could not be read: {error}") from None
+    return None
