@@ -16,6 +16,7 @@ from .._transaction.staging import Staging
 from .._transaction.step_record import StepRecord
 from .._transport import http as _http
 from .._transport.connections import Connections
+from .._transport.ledger_ids import LedgerIds
 from .._transport.private import PRIVATE_URL
 from .._worker.attempt import Attempt
 from .._worker.queue_worker import QueueWorker, queue_worker_of
@@ -110,7 +111,7 @@ def _exchange(connections: Connections, options: dict[str, Any]) -> _Exchange:
         # Only a throw-away ledger has a test clock. Reading it changes nothing.
         endpoint = next(http.endpoint for http in list(_http.instances) if http.connections is connections)
         reading = {"method": "POST", "url": f"{endpoint.url}/test/clock", "content": b"{}", "params": None}
-        answer = yield {**options, **reading, "source": None, "sink": None, "headers": {}}
+        answer = yield {**options, **reading, "source": None, "sink": None, "headers": {}, "ledger_ids": LedgerIds()}
         if answer.is_server_error:
             return answer
         if not answer.is_success:
@@ -125,6 +126,7 @@ def _exchange(connections: Connections, options: dict[str, Any]) -> _Exchange:
 def _with_test_ledger(ledger: TestLedger, options: dict[str, Any]) -> _Exchange:
     """The request finds every job that has committed before it."""
     send_due_tasks()
+    options = {**options, "ledger_ids": LedgerIds()}  # The client will have another ledger in the next test.
     with ledger.locked() as journal:
         ledger.deliver()
         options = {**options, "url": journal.with_ledger_ids(options["url"].encode()).decode()}

@@ -107,6 +107,7 @@ class Attempts:
             "method": request.method,
             "url": self._endpoint.url + request.path,
             "deadline": self._deadline,
+            "ledger_ids": self._endpoint.ledger_ids,
             "content": self._content,
             "source": request.source,
             "sink": request.sink,

@@ -8,7 +8,7 @@ import os
 import socket
 import ssl
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, nullcontext, suppress
 from typing import Any
 from weakref import WeakSet
@@ -22,6 +22,7 @@ from .async_transport import AsyncTransport
 from .delays import Delays, LoopWatch, local_work
 from .endpoint import Endpoint
 from .launcher import Address
+from .ledger_ids import LedgerIds
 from .private import PRIVATE_URL, PrivateServer
 from .stack import StackTransport
 from .transfers import exchange, exchange_async
@@ -59,21 +60,27 @@ class Connections:
         self._of_loops: PerProcess[dict[asyncio.AbstractEventLoop, _LoopPool]] = PerProcess(dict)
         self._clients.get()  # Report invalid settings now.
 
-    def request(self, deadline: float, **options: Any) -> httpx.Response:
+    def request(self, deadline: float, ledger_ids: LedgerIds, **options: Any) -> httpx.Response:
         _request.deadline = deadline
         try:
             private = self._private_for(options)
             address = private and private.address(min(options["timeout"].read, deadline - monotonic()))
-            return exchange(self._clients.get(), **self._addressed(address, options, trace=_watch_stream))
+            place = private.place if private else self._endpoint.url
+            options = self._addressed(address, ledger_ids.headers(place), options, trace=_watch_stream)
+            return ledger_ids.note(place, exchange(self._clients.get(), **options))
         except BaseException as error:
             raise _without_frames(error) from None
 
-    async def request_async(self, deadline: float, is_held: bool, **options: Any) -> httpx.Response:
+    async def request_async(
+        self, deadline: float, is_held: bool, ledger_ids: LedgerIds, **options: Any
+    ) -> httpx.Response:
         async def send() -> httpx.Response:
             async with nullcontext() if is_held else pool.turn():
                 private = self._private_for(options)
                 address = private and await private.address_async(options["timeout"].read)
-                return await exchange_async(pool.client, **self._addressed(address, options))
+                place = private.place if private else self._endpoint.url
+                addressed = self._addressed(address, ledger_ids.headers(place), options)
+                return ledger_ids.note(place, await exchange_async(pool.client, **addressed))
 
         pool = self._pool_of_loop()
         with Delays(pool.watch) as delays:
@@ -97,9 +104,11 @@ class Connections:
         """The test kit may have sent the request elsewhere."""
         return self._endpoint.private if options["url"].startswith(PRIVATE_URL) else None
 
-    def _addressed(self, private: Address | None, options: dict[str, Any], **extensions: Any) -> dict[str, Any]:
+    def _addressed(
+        self, private: Address | None, headers: Mapping[str, str], options: dict[str, Any], **extensions: Any
+    ) -> dict[str, Any]:
         """Add the address and the secret of a private server, or of this user's own server."""
-        endpoint, url, headers = self._endpoint, options["url"], options["headers"]
+        endpoint, url, headers = self._endpoint, options["url"], {**options["headers"], **headers}
         if address := private or (endpoint.local and endpoint.local.address()):
             url = address.url + url.removeprefix(endpoint.url)
             headers = httpx.Headers({**headers, "Authorization": f"Bearer {address.token}"})

@@ -12,6 +12,7 @@ import httpx
 
 from .._runtime.logger import logger
 from .._version import __version__
+from .ledger_ids import LedgerIds
 from .local_server import LocalServer
 from .private import PRIVATE_URL, PrivateServer, is_database_url, private_server
 from .proxies import find_proxy
@@ -25,6 +26,7 @@ class Endpoint:
     def __init__(self, url: str | None, token: str | None) -> None:
         self.is_from_environment = not url
         self.has_answered = False
+        self.ledger_ids = LedgerIds()
         self._token = token or os.environ.get("ACTA_TOKEN") or ""
         self._proxy: httpx.URL | None = None
         # Set for a server's URL without credentials.

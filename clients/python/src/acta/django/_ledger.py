@@ -10,6 +10,7 @@ from urllib.parse import quote, urlencode
 from django.db import connections
 from django.db.backends.base.creation import BaseDatabaseCreation
 
+from .._transport import http
 from .._transport.private import PrivateServer, private_server
 
 # The `OPTIONS` of a database that are Django's or the driver's own. The others are settings of the connection.
@@ -75,6 +76,8 @@ def _end_with_test_databases() -> None:
     def stop_and_destroy(creation: Any, *arguments: Any, **options: Any) -> None:
         for server in _in_use.values():
             server.stop()
+            for each in list(http.instances):  # The next run creates a database of the same name.
+                each.endpoint.ledger_ids.forget(server.place)
         connection, name = creation.connection, creation.connection.settings_dict["NAME"]
         is_file = connection.vendor == "sqlite" and not connection.is_in_memory_db()
         destroy(creation, *arguments, **options)

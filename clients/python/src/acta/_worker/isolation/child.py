@@ -21,6 +21,7 @@ from ..._runtime.logging import configure_logging
 from ..._runtime.process import exit_child
 from ..._transport.endpoint import Endpoint
 from ..._transport.http import Http
+from ..._transport.ledger_ids import LedgerIds, of_worker
 from ..._transport.lending import borrow
 from ..._transport.private import PrivateServer
 from ..._transport.trust import Verify
@@ -71,6 +72,8 @@ class Start(NamedTuple):
     path: str
     serves_failures: bool
     jobs: list[Claimed]
+    # The child may have started before the worker's first request.
+    ledger_ids: LedgerIds
 
 
 class Stop(NamedTuple):
@@ -260,6 +263,7 @@ class _ChildQueueWorker(QueueWorker):
             # Acknowledge the call before the handler can run. If a child dies without that, the parent gives its job
             # back.
             self.report(Report(has_ended=False))
+            of_worker.adopt(message.ledger_ids)
             self.path, self.serves_failures = message.path, message.serves_failures
             self.current = [Attempt(self, job.raw, job.age) for job in message.jobs]
             for attempt, job in zip(self.current, message.jobs, strict=True):

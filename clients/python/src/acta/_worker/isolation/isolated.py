@@ -188,9 +188,8 @@ class _Child:
         for attempt in call.attempts:
             call.queue_worker.leave_timeout(attempt)  # The child must be gone before its timeout is reported.
         watch = _Watch(call, self._send, is_closed)
-        self._send(
-            Start(call.queue_worker.path, call.queue_worker.serves_failures, list(map(_describe, call.attempts)))
-        )
+        source, jobs = call.queue_worker, list(map(_describe, call.attempts))
+        self._send(Start(source.path, source.serves_failures, jobs, source.http.endpoint.ledger_ids))
         report = self._follow(call, watch)
         reason = watch.reason or call.reason_to_stop()
         if report:

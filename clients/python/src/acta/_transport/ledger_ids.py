@@ -1,0 +1,30 @@
+"""Names the ledger that a client has used in each of its requests, so that a server with another one refuses them."""
+
+import httpx
+
+_HEADER = "Acta-Ledger"
+
+
+class LedgerIds:
+    """By the address of the server. A client has several only if Django's test runner changes its database."""
+
+    def __init__(self) -> None:
+        self._ids: dict[str, str] = {}
+
+    def headers(self, place: str) -> dict[str, str]:
+        return {_HEADER: self._ids.get(place) or of_worker._ids.get(place, "unknown")}
+
+    def note(self, place: str, response: httpx.Response) -> httpx.Response:
+        if place not in self._ids and (found := response.headers.get(_HEADER)):
+            self._ids.setdefault(place, of_worker._ids.get(place, found))
+        return response
+
+    def adopt(self, other: "LedgerIds") -> None:
+        self._ids.update(other._ids)
+
+    def forget(self, place: str) -> None:
+        self._ids.pop(place, None)
+
+
+# For an isolated handler, whose process makes the application's clients anew when it imports them.
+of_worker = LedgerIds()
