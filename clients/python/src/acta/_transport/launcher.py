@@ -21,6 +21,7 @@ from typing import IO, Any, NamedTuple, cast
 
 from .._runtime.logger import logger
 from .._runtime.process import at_fork
+from .mark import unmarked
 
 HOW_TO_INSTALL = (
     "install the wheel acta-orchestrator of this client's release, put `orchestrator` on the PATH, "
@@ -77,7 +78,7 @@ class ServerProcess:
                 stdout=subprocess.PIPE,
                 stderr=log or subprocess.STDOUT,
                 cwd=folder,
-                env={**environment, "ACTA_PARENT_PID": str(os.getpid())},
+                env={**unmarked(environment), "ACTA_PARENT_PID": str(os.getpid())},
                 **_APART,
             )
             self._stdin, self._stdout = cast(io.FileIO, self._process.stdin), cast(io.FileIO, self._process.stdout)

@@ -19,6 +19,7 @@ from .._runtime.process import PerProcess
 from .._runtime.threads import connection_threads
 from .._version import __version__
 from .launcher import HOW_TO_INSTALL, Address, ServerProcess, find_binary
+from .mark import mark_new_programs, own_mark
 
 # Stands for the server in a request's URL, until the request is sent.
 PRIVATE_URL = "http://private-server.invalid"
@@ -95,6 +96,11 @@ class PrivateServer:
             server._lender.set(lender)
             _borrowed.append(server)
 
+    def expect_worker(self) -> None:
+        """Call it before a handler runs. A loop inside an isolated handler leaves its worker's mark in place."""
+        if not _borrowed:
+            mark_new_programs()
+
     def stop(self) -> None:
         """The next request starts it again."""
         if process := self._process.get():
@@ -112,7 +118,8 @@ class PrivateServer:
             return process
 
     def _request(self) -> bytes:
-        return json.dumps({"url": self._url, "folder": self._folder, "release": __version__}).encode() + b"\n"
+        request = {"url": self._url, "folder": self._folder, "release": __version__, "mark": own_mark.get()}
+        return json.dumps(request).encode() + b"\n"
 
 
 def _start() -> ServerProcess:

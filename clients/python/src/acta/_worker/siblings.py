@@ -40,6 +40,8 @@ class Life:
         with self._lock:
             self._members += 1
             if self._members == 1:
+                if private := self._http.endpoint.private:
+                    private.expect_worker()
                 self._signs = Signs(self._http.endpoint.place())
                 self._signs.put_up(self.id)
                 self._thread = threading.Thread(target=self._watch, name="acta-siblings", daemon=True)

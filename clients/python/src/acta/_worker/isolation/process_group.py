@@ -9,6 +9,7 @@ from contextlib import suppress
 from multiprocessing.connection import Connection
 from multiprocessing.spawn import get_executable
 
+from ..._transport.mark import unmarked
 from . import descendants
 
 
@@ -52,7 +53,11 @@ class Guard:
             command = [get_executable(), "-I", "-S", descendants.__file__, str(leader), marker]
             with suppress(OSError):
                 self._process = subprocess.Popen(
-                    command, stdin=subprocess.PIPE, pass_fds=[lifeline.fileno()], start_new_session=True
+                    command,
+                    stdin=subprocess.PIPE,
+                    pass_fds=[lifeline.fileno()],
+                    start_new_session=True,
+                    env=unmarked(os.environ),
                 )
 
     def dismiss(self) -> None:
