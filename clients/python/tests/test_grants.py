@@ -110,10 +110,10 @@ def test_robocorp_tasks_consume_and_add(own_server, tokens, clients, tmp_path, m
     assert [job.payload for job in clients["reader"].queue("b").find()] == [{"booked": 5}]
 
 
-def test_a_token_that_cannot_read_gives_a_queue_only_with_a_key(clients):
+def test_a_token_that_cannot_read_gives_a_queue_with_a_key_or_an_id(clients):
     job, signaller = clients["producer"].queue("a").enqueue(key="order-7"), clients["signaller"]
-    signaller.signal("order-7", "paid", queue="a")
-    with pytest.raises(acta.ApiError, match="leave `queue` out") as unchecked:
-        signaller.signal(job.id, "paid", queue="a")
-    assert unchecked.value.code == "forbidden"
+    for target in ("order-7", job.id):
+        signaller.signal(target, "paid", queue="a")
+    with pytest.raises(acta.ApiError, match="transactions/b"):
+        signaller.signal(job.id, "paid", queue="b")
     clients["operator"].cancel(job.id, queue="a")

@@ -57,7 +57,7 @@ def test_an_id_wins_and_needs_no_lookup(client, proxy, plain):
     first = plain.enqueue()
     second = plain.enqueue(key=first.id)
     with acta.Client(proxy.url) as proxied:
-        proxied.cancel(first.id)
+        proxied.cancel(first.id, queue=plain)
     assert proxy.operations == ["cancel"]
     assert [client.job(job.id).state for job in (first, second)] == ["cancelled", "ready"]
 

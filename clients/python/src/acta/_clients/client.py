@@ -113,7 +113,7 @@ class Client(BaseClient):
 
         `job_id` may be the job's key, which is looked up if no job has that id. If several jobs have the key, an
         `ApiError` with the status 409 lists them. With `queue`, only that queue's jobs count. An id from another queue
-        raises `ApiError`, and so does any id if the token may not read its job.
+        raises `ApiError`.
 
         With `timeout=0` it looks once; otherwise a silent server gets at least a second. It waits out an outage,
         unless the client has a `timeout`. It waits on the server, but polls at least once a second on a server of

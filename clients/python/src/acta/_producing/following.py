@@ -45,10 +45,12 @@ class Follower:
         timeout: Duration,
         request_timeout: float | None,
         started: float | None = None,
+        headers: dict[str, str] | None = None,
     ) -> None:
         self._cipher = cipher
         self._id = job_id
         self._path = job_path(job_id)
+        self._headers = headers or {}
         self._limit = seconds("timeout", timeout)
         self._start = monotonic() if started is None else started
         self._max_hold = min(_HOLD, (request_timeout or FOREVER) / 2)
@@ -90,7 +92,7 @@ class Follower:
         raise TimeoutError(f"{self._id} is still {job.status}")
 
     def _read(self, hold: float = 0, seen: str | None = None) -> Operation[Job]:
-        request = Request("GET", self._path, hold=hold, needs_headers=True)
+        request = Request("GET", self._path, headers=self._headers, hold=hold, needs_headers=True)
         if hold:
             request.params = {"wait": duration("wait", hold), **({"seen": seen} if seen else {})}
         response = yield within_wait(request, self._start, self._limit)

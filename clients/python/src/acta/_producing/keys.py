@@ -8,9 +8,8 @@ from typing import Any, TypeVar
 
 from .._encryption.cipher import Cipher
 from .._model.errors import ApiError
-from .._model.job import Job
 from .._model.request import Operation, Request
-from .._model.wire import Duration, fields, job_path, seconds, split_queue
+from .._model.wire import Duration, fields, job_path, queue_path, seconds, split_queue
 from .._runtime.clock import monotonic
 from . import operations
 from .following import Follower, within_wait
@@ -42,24 +41,23 @@ class Target:
         qualified = None if queue is None else "/".join(split_queue(queue))
         return fields({"key": self.text, "queue": qualified, "name": self.name})
 
+    def headers(self) -> dict[str, str]:
+        """With these, the server refuses a job of another queue."""
+        queue = None if self.any_id else self.selection().get("queue")
+        return {"Acta-Queue": queue_path(queue).removeprefix("/queues/")} if queue else {}
+
 
 def _on_job(
     target: Target, operation: Callable[[str], Operation[T]], limit: Callable[[Request], Request]
 ) -> Operation[T]:
-    """An id is tried first, and so costs nothing more unless its queue must be checked.
-
-    `limit` bounds each lookup by what is left of the call's time.
-    """
+    """An id is tried first, and so costs nothing more. `limit` bounds the lookup by what is left of the call's time."""
     text, selection = target.text, target.selection()
     if not isinstance(text, str) or not text:
         raise ValueError(f"{text!r} is not a job id or key")
     unknown_id = None
     if _ID.fullmatch(text) and text not in _RESERVED:
         try:
-            if "queue" in selection and not target.any_id:
-                unknown_id = yield from _check_queue(text, selection["queue"], limit)
-            if not unknown_id:
-                return (yield from operation(text))
+            return (yield from operation(text))
         except ApiError as error:
             if error.code != "not-found":
                 raise
@@ -75,27 +73,14 @@ def _on_job(
     return (yield from operation(found["id"]))
 
 
-def _check_queue(job_id: str, queue: str, limit: Callable[[Request], Request]) -> Operation[ApiError | None]:
-    """Raise if the job is in another queue.
-
-    A token that only signals may not read it. The text may still be a key, so that refusal is returned for later.
-    """
-    try:
-        job = Job((yield limit(Request("GET", job_path(job_id)))))
-    except ApiError as error:
-        if error.code != "forbidden":
-            raise
-        hint = f"If it is an id, leave `queue` out, because its job cannot be read: {error}"
-        return ApiError(f"no job of {queue} has the key {job_id!r}. {hint}", error.status, error.code)
-    if job.queue != queue:
-        raise ApiError(f"the job {job_id} is in {job.queue}, not in {queue}", 400, "invalid", "queue")
-    return None
-
-
 def result(cipher: Cipher, target: Target, timeout: Duration, request_timeout: float | None) -> Operation[Any]:
     started = monotonic()
     limit = partial(within_wait, started=started, limit=seconds("timeout", timeout))
-    return _on_job(target, lambda job_id: Follower(cipher, job_id, timeout, request_timeout, started).result(), limit)
+
+    def wait(job_id: str) -> Operation[Any]:
+        return Follower(cipher, job_id, timeout, request_timeout, started, target.headers()).result()
+
+    return _on_job(target, wait, limit)
 
 
 def cancel(target: Target, force: bool, reason: str | None) -> Operation[None]:
@@ -114,6 +99,8 @@ def _action(target: Target, request_for: Callable[[str], Request]) -> Operation[
         return request
 
     def act(job_id: str) -> Operation[None]:
-        yield limit(request_for(job_id))
+        request = request_for(job_id)
+        request.headers |= target.headers()
+        yield limit(request)
 
     return _on_job(target, act, limit)

@@ -64,7 +64,7 @@ class Connections:
         _request.deadline = deadline
         try:
             private = self._private_for(options)
-            address = private and private.address(min(options["timeout"].read, deadline - monotonic()))
+            address = private.address(min(options["timeout"].read, deadline - monotonic())) if private else None
             place = private.place if private else self._endpoint.url
             options = self._addressed(address, ledger_ids.headers(place), options, trace=_watch_stream)
             return ledger_ids.note(place, exchange(self._clients.get(), **options))
@@ -77,7 +77,7 @@ class Connections:
         async def send() -> httpx.Response:
             async with nullcontext() if is_held else pool.turn():
                 private = self._private_for(options)
-                address = private and await private.address_async(options["timeout"].read)
+                address = await private.address_async(options["timeout"].read) if private else None
                 place = private.place if private else self._endpoint.url
                 addressed = self._addressed(address, ledger_ids.headers(place), options)
                 return ledger_ids.note(place, await exchange_async(pool.client, **addressed))
