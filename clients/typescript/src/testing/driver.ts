@@ -16,6 +16,7 @@ import { Link, NO_RETRY } from "../worker/link.js";
 import { RELEASE } from "../worker/outcome.js";
 import type { QueueWorker } from "../worker/queue-worker.js";
 import { type Delivery, QueueWorkers } from "../worker/queue-workers.js";
+import { unexcused } from "../worker/unawaited.js";
 import { Worker } from "../worker/worker.js";
 import type { Clock } from "./clock.js";
 
@@ -166,7 +167,7 @@ export class Driver {
     const runs = attempts.map(toTestRun);
     this.#runs.push(...runs);
     const failed = runs.find(({ error }) => error !== undefined);
-    if (failed && !this.#recordsFailures) throw failed.error;
+    if (failed && !this.#recordsFailures) throw unexcused(failed.error);
   }
 
   async #explain(path: string): Promise<string> {

@@ -6,6 +6,7 @@ import { noteProgress } from "./blocks.js";
 import { MIN_DELAY_MS } from "./freezes.js";
 import { causeOf, type Facts, type Outcome, type Reason, RELEASE, settlementOf, stopped } from "./outcome.js";
 import { hasReceivedSignal } from "./signals.js";
+import { excuse } from "./unawaited.js";
 
 const MIN_ESTIMATED_LEASE_MS = 300;
 // A job is not begun once this fraction of its timeout has passed.
@@ -219,6 +220,7 @@ export class Attempt {
 
   /** The first reason stays. */
   askToStop(reason: ActaError): void {
+    excuse(reason);
     this.onStop?.(reason);
     if (this.#stopReason) return;
     this.#stopReason = reason;

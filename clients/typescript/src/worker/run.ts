@@ -12,7 +12,7 @@ import { setImmediate } from "../timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Call } from "./call.js";
 import { type Facts, fromError, type Outcome, stopped, succeeded, withFacts, withoutKey } from "./outcome.js";
-import { watchRejection } from "./unawaited.js";
+import { excuse } from "./unawaited.js";
 import { Branches, passTurns } from "./waits/branches.js";
 import { countLulls } from "./waits/lulls.js";
 import { isInRunningStep, stepsOf } from "./waits/step-context.js";
@@ -130,6 +130,7 @@ export class Run {
       (error: unknown) => {
         const isKnown =
           error instanceof Suspension || error === this.attempt.noticedReason || error === this.raised?.error;
+        if (isKnown || error === this.#failure?.error) excuse(error);
         if (this.#ended && !isKnown) {
           this.queueWorker.link.logger.warn(
             `an operation of ${this.attempt.id} failed after its handler had ended: ${messageOf(error)}`,
@@ -145,16 +146,14 @@ export class Run {
   /** The error of a call after the handler has ended. If nothing awaits that call, the job must not succeed without it. */
   #tooLate(what: string): Error {
     const { attempt, queueWorker } = this;
-    if (!this.returned) return new ActaError(`${what} was called after the handler of ${attempt.id} had ended`);
+    if (!this.returned) return excuse(new ActaError(`${what} was called after the handler of ${attempt.id} had ended`));
     const message =
       `${what} was called after the handler of ${attempt.id} had returned, so an \`await\` is missing; ` +
       "instead of forEach with an async function, use for…of or Promise.all";
-    const error = new ActaError(message);
-    watchRejection(error, () => {
+    return excuse(new ActaError(message), () => {
       queueWorker.link.logger.warn(message);
       this.veto(new SystemError(message, { code: "not-awaited" }), { final: true });
     });
-    return error;
   }
 
   /** Like `track`. A handler that has caught one wait and begins another may be looping, so it is left there for good. */
@@ -180,7 +179,7 @@ export class Run {
   setWait(outcome: Outcome, hold?: Wait["hold"]): Wait {
     if (!this.#suspension) this.call.noteWaitingJob();
     const message = `${this.attempt.id} is waiting; rethrow this if you catch it`;
-    return (this.#suspension ??= { outcome, hold, error: new Suspension(message) });
+    return (this.#suspension ??= { outcome, hold, error: excuse(new Suspension(message)) });
   }
 
   suspendNow(outcome: Outcome, hold?: Wait["hold"]): never {

@@ -3,6 +3,7 @@
 import { ActaError } from "../../errors.js";
 import { isRecord } from "../../json.js";
 import type { Wire } from "../../wire.js";
+import { excuse } from "../unawaited.js";
 import type { Forks } from "./forks.js";
 import type { Journal } from "./journal.js";
 import { Overtaken } from "./overtaken.js";
@@ -313,5 +314,6 @@ export class Calls {
 }
 
 function leftOver(name: string): ActaError {
-  return new ActaError(`the step ${describeStep(name)} cannot start, because a step around it has failed or timed out`);
+  const message = `the step ${describeStep(name)} cannot start, because a step around it has failed or timed out`;
+  return excuse(new ActaError(message));
 }
