@@ -90,6 +90,44 @@ for (const [what, call] of Object.entries(CALLS)) {
   });
 }
 
+/** Branch 1 comes to `call` out of turn, and the run crashes. The last run keeps the order of the awaits. */
+async function afterReserving(call, reserve, lastRun) {
+  const [trial, paid] = [await oneJob(server, { maxAttempts: 4 }), []];
+  for (const payload of [0, 1]) await trial.signal("paid", payload);
+  const job = await trial.outcomeOf(async (job) => {
+    const crash = gate();
+    const branch = async (turn) => {
+      // In the runs between, the branch finds its data in a cache.
+      if (job.fence === 1 || job.fence === lastRun) await delay(1);
+      await reserve(job, `reserve-${turn}`);
+      if (job.fence >= lastRun - 1) await call(job, () => paid.push(turn));
+      crash.open();
+    };
+    if (job.fence === lastRun) return [await branch(0), await branch(1)];
+    void branch(1);
+    await crash.opened;
+    // Until a step follows a wait, nothing depends on which branch has had it.
+    await job.step(`mail-${job.fence}`, () => 0);
+    throw new Error("crash");
+  });
+  return [job.failure?.code, job.raw.fence, paid];
+}
+
+const RESERVATIONS = {
+  step: (job, name) => job.step(name, () => 0),
+  wait: (job, step) => job.sleep(0, { step }),
+};
+
+for (const [what, call] of Object.entries(CALLS)) {
+  for (const [other, reserve] of Object.entries(RESERVATIONS)) {
+    test(`a ${what} clashes after a ${other} that came out of turn, in its run or an earlier one`, async () => {
+      const paid = what === "step" ? [1] : [];
+      for (const lastRun of [2, 3])
+        assert.deepEqual(await afterReserving(call, reserve, lastRun), ["step-name-clash", lastRun, paid]);
+    });
+  }
+}
+
 test("a replay that leaves the order of the awaits clashes before a branch gets another's result", async () => {
   const got = [];
   const job = await (

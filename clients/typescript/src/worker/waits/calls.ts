@@ -177,6 +177,7 @@ export class Calls {
         this.failWithClash(name);
       call = series.calls[series.taken++] ??= this.#newCall(name);
       call.within = within;
+      this.#forks.recall(within.at(-1), call.id);
       const names = [call.id, AWAITED_PREFIX + call.id, FAILED_PREFIX + call.id];
       this.#journal.reach(names);
       await this.#journal.ready();

@@ -17,6 +17,8 @@ interface Fork {
 interface Scope {
   /** How many have begun late. */
   lateCalls: number;
+  /** Whether one has been stray. Each later call that is detached may then belong to the same branch. */
+  hasStray: boolean;
   /** The last call of each name, with the number of late calls before it. */
   last: Map<string, { isDetached: boolean; lateCalls: number }>;
 }
@@ -24,7 +26,7 @@ interface Scope {
 interface Use {
   /** Whether a parallel branch has used the name, or may have. */
   isShared: boolean;
-  /** Whether the call follows own work in a branch that the handler is not awaiting. No call of its name may follow. */
+  /** Whether the call may follow own work in a branch that the handler is not awaiting. No call of its name may follow. */
   isStray: boolean;
 }
 
@@ -39,8 +41,15 @@ export class Forks {
   use(outer: string | undefined, name: string, mayBeDetached = false): Use {
     const place = placeOfCaller();
     const isDetached = place.isDetached && !mayBeDetached;
-    const isShared = this.#isUnordered(outer, name, isDetached) || this.#isInOtherBranch(outer, name, place.branches);
-    return { isShared, isStray: isDetached && this.races.isLate };
+    const scope = this.#scopeOf(outer);
+    const isShared = this.#isUnordered(scope, name, isDetached) || this.#isInOtherBranch(outer, name, place.branches);
+    scope.hasStray ||= isDetached && this.races.isLate;
+    return { isShared, isStray: isDetached && scope.hasStray };
+  }
+
+  /** Notes that this run has come to a call or wait, which may have been stray in the run that made it. */
+  recall(outer: string | undefined, key: string | undefined): void {
+    this.#scopeOf(outer).hasStray ||= this.races.wasStray(key);
   }
 
   forgetInside(outer: string): void {
@@ -48,10 +57,14 @@ export class Forks {
     this.#scopes.delete(outer);
   }
 
-  /** Whether this call or the name's previous one is detached, and the handler's own work may have set their order. */
-  #isUnordered(outer: string | undefined, name: string, isDetached: boolean): boolean {
-    const scope: Scope = this.#scopes.get(outer) ?? { lateCalls: 0, last: new Map() };
+  #scopeOf(outer: string | undefined): Scope {
+    const scope: Scope = this.#scopes.get(outer) ?? { lateCalls: 0, hasStray: false, last: new Map() };
     this.#scopes.set(outer, scope);
+    return scope;
+  }
+
+  /** Whether this call or the name's previous one is detached, and the handler's own work may have set their order. */
+  #isUnordered(scope: Scope, name: string, isDetached: boolean): boolean {
     const previous = scope.last.get(name);
     // A late start of the previous call counts too: behind a limiter, the next one begins right after its return.
     scope.last.set(name, { isDetached, lateCalls: scope.lateCalls });

@@ -176,6 +176,7 @@ export class Waits {
       if (answer.isNew) traceWait({ kind, name, signal, until: answer.pending?.until ?? undefined }, askedAtMs);
       if (answer.isNew && answer.reached[0]) this.races.noteIfLate(answer.reached[0], late, isStray);
       this.#lastSteps.set(identity, answer.reached[0]);
+      this.forks.recall(undefined, answer.reached[0]);
       if (answer.pending) {
         const pending = { ...answer.pending, ...(signal && { signal }) };
         open.isPending = true;
