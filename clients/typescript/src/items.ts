@@ -18,8 +18,8 @@ export interface RunOptions {
   /** How many attempts the job may use, including the first. */
   maxAttempts?: number | undefined;
   retryable?: boolean | undefined;
-  /** The delay before a retry, which doubles from `initial` up to `max`. */
-  backoff?: "none" | { initial: Duration; max: Duration } | undefined;
+  /** The delay before a retry: `"none"`, a constant one, or one that doubles from `initial` up to `max`. */
+  backoff?: Duration | { initial: Duration; max: Duration } | undefined;
   /** How long a claim lasts without a heartbeat. */
   lease?: Duration | undefined;
   /** How long an attempt may take. Other interfaces call it `timeout`, which here bounds a call. */
@@ -113,7 +113,8 @@ const CHECKS: { [Name in FieldOption]: (what: string, value: NonNullable<JobOpti
   retryable: checkFlag,
   backoff(what, value) {
     if (value === "none") return value;
-    refuseUnknown(value, ["initial", "max"], `${what}, unless it is "none",`);
+    if (typeof value !== "object") return { initial: span(what, value), max: span(what, value) };
+    refuseUnknown(value, ["initial", "max"], what);
     return { initial: span(`${what}.initial`, value.initial), max: span(`${what}.max`, value.max) };
   },
   lease: (what, value) => span(what, value, 1),

@@ -148,7 +148,7 @@ test("what a relay would quarantine is refused at once", async () => {
       { scheduledAt: "5m" },
       { runAt: "tomorrow" },
       { dedupKey: "k", onDuplicate: "replace", after: "id" },
-      { backoff: "1s" },
+      { backoff: "soon" },
     ],
   ];
   for (const item of items)

@@ -24,6 +24,15 @@ test("a short delay passes in place, and takes no time in the test kit", async (
   assert.deepEqual(await finish((job) => job.step("llm", work(job), options)), [Array(100).fill(1), 0]);
 });
 
+test("one duration is a constant delay", async () => {
+  for (const backoff of ["1h", 3_600_000]) {
+    const { finish } = await oneJob(server, { maxAttempts: 1 });
+    const work = flaky(3);
+    const [, hours] = await finish((job) => job.step("llm", work(job), { maxAttempts: 4, backoff }));
+    assert.equal(hours, 3);
+  }
+});
+
 test("a long delay frees the worker and uses no attempt, also inside a step and beside a wait", async () => {
   const { finish } = await oneJob(server, { maxAttempts: 1 });
   const work = flaky(2, new SystemError("busy", { retryAfter: "2h" }));
