@@ -222,6 +222,7 @@ def test_only_an_answer_with_a_cookie_reaches_the_jar(peer, client, monkeypatch)
 def test_a_request_has_the_headers_that_httpx_would_give_it(peer, client, method, body):
     headers = {"content-type": "text/plain", "Idempotency-Key": "k"}
     client._http.call(Request(method, "/a", body, headers=headers))
+    headers["Acta-Ledger"] = "unknown"
     usual = client._http.connections._clients.get().build_request(method, peer.url, content=body, headers=headers)
     sent = [(name.lower(), value) for name, value in peer.requests[0].items()]
     assert sorted(sent) == sorted(usual.headers.multi_items())
