@@ -130,7 +130,7 @@ CALLS = {"cancel": (), "signal": ("paid",), "result": (0,)}
 @pytest.mark.parametrize("call", CALLS)
 def test_an_id_of_another_queue_is_refused(client, queue, plain, call):
     job = plain.enqueue()
-    message = f"is in {plain.name}, not in "
+    message = f"transactions/.* is in {plain.name}"
     # The bare name is that of a transaction queue.
     for other in (queue, queue.name, plain.name.removeprefix("plain/")):
         with pytest.raises(acta.ApiError, match=message):

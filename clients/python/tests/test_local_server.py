@@ -17,7 +17,7 @@ import pytest
 import acta
 from acta._runtime import signs
 from acta._transport.local_server import LocalServer
-from support import TIMEOUT, Server, background, eventually
+from support import TIMEOUT, Server, background, eventually, run
 
 ISOLATED = """
 import acta
@@ -79,6 +79,20 @@ def test_every_kind_of_request_has_the_secret(closed, tmp_path, host):
     with acta.Client(url) as client:
         added = client.queue("plain/q").enqueue(attachments=[file])
         assert client.read_attachment(added.id, "a.txt") == asyncio.run(main()) == b"text"
+
+
+def test_a_certificate_must_name_the_urls_host_and_not_the_ip(tmp_path):
+    certificate, key = tmp_path / "server.pem", tmp_path / "server.key"
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=acta-test"
+    run(*request.split(), "-addext", "subjectAltName=DNS:localhost", "-out", certificate, "-keyout", key)
+    with closing(Server(tmp_path / "ledger", "--tls-cert", certificate, "--tls-key", key, is_open=False)) as server:
+        url = f"https://localhost:{server.port}"
+        assert acta.Client(url, verify=certificate).schedules() == []
+        assert asyncio.run(acta.AsyncClient(url, verify=certificate).schedules()) == []
+        with pytest.raises(acta.ActaError, match="is not trusted"):
+            acta.Client(server.url, verify=certificate).schedules()
+    for file in files_of(server):
+        file.unlink()
 
 
 def test_an_isolated_handler_has_the_secret(closed, tmp_path):

@@ -18,9 +18,11 @@ from .._producing.following import Follower
 from .._producing.keys import Target
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Schedule
+from .._transaction.outbox import USUAL_TABLE
 from .._transaction.staging import Staging
 from .._transport.endpoint import Endpoint
 from .._transport.http import Http
+from .._transport.relay import Relay
 from .._transport.trust import Verify
 from .queue import Queue
 
@@ -35,6 +37,7 @@ class BaseClient:
         timeout: Duration | None = None,
         verify: Verify = True,
         outbox: str | None = None,
+        relay: str | None = None,
         wake: bool = False,
         middleware: Sequence[Middleware] | None = None,
         encrypt: bool = True,
@@ -55,6 +58,9 @@ class BaseClient:
           which is used as it is. By default the client trusts `SSL_CERT_FILE` and `SSL_CERT_DIR`, or else the system's
           and the public CAs. It also trusts `CURL_CA_BUNDLE`.
         - `outbox` names the table for `enqueue_in`, which is then used even if the database has a ledger.
+        - `relay`, by default `ACTA_RELAY`, says who delivers the outbox's rows if `url` is a database's. With the URL
+          of the outbox's database, this client's workers do. `"elsewhere"` means `orchestrator serve --outbox` or
+          `orchestrator outbox relay`. An outbox in a SQLite file needs neither; otherwise `enqueue_in` asks for one.
         - `wake` has PostgreSQL notify idle workers when an `enqueue_in` commits, so that they find the job at once
           instead of within a second. Such transactions commit one at a time.
         - `middleware`, the outermost first, surrounds this client's enqueues and its workers' handlers.
@@ -73,15 +79,19 @@ class BaseClient:
         - `signal` allows `signal`.
         - `operate` allows `cancel`, `restart` and `retry`.
         """
-        endpoint = Endpoint(url, token)
-        del url, token  # Error reporters print a frame's variables.
+        relaying = Relay(relay, outbox or USUAL_TABLE)
+        endpoint = Endpoint(url, token, relaying.outboxes)
+        del url, token, relay  # Error reporters print a frame's variables.
+        relaying.check()
         limit = None if timeout is None else seconds("timeout", timeout)
         if limit == 0:
             raise ValueError("timeout must be greater than zero; leave it out to bound calls by retry_for")
         self._middleware = chain_of_client(() if middleware is None else middleware, encrypt)
         self._cipher = self._middleware.cipher
-        self._staging = Staging(outbox, wake)
+        self._staging = Staging(outbox, wake, has_relay=relaying.is_set or not endpoint.private)
         self._http = Http(endpoint, seconds("retry_for", retry_for), limit, verify)
+        if not endpoint.private:
+            relaying.check_with_server(endpoint.url)
 
 
 class Client(BaseClient):

@@ -42,7 +42,7 @@ class Queue(BaseQueue):
         return self._add(items, idempotency_key)
 
     def enqueue_in(self, connection: Any, payload: Any = None, **options: Unpack[ItemOptions]) -> Staged:
-        """Add an item that exists only if your transaction commits. This makes no HTTP request and needs no token.
+        """Add an item that exists only if your transaction commits. It works without the server, and needs no token.
 
         What to pass as `connection` depends on the library:
 
@@ -53,7 +53,8 @@ class Queue(BaseQueue):
 
         If the ledger is in the same PostgreSQL database, the item goes straight to it. The role then needs the rights
         from `acta.grant_to`, and the transaction must be READ COMMITTED. Otherwise the item goes to the outbox table,
-        from which a relay delivers it, and `ref` is not available.
+        from which a relay delivers it, and `ref` is not available. See the client's option `relay`. For a SQLite file,
+        the first call waits up to 2 seconds for the private server to learn of that file.
 
         Database errors are your driver's own, and on PostgreSQL they abort the transaction. The error for a full queue
         is also a `QueueFull`.

@@ -12,10 +12,12 @@ from .._model.remainder import Remainder
 from .._model.request import Operation, Request
 from .._model.wire import queue_path, split_queue
 from .._runtime.process import PerProcess
+from .._runtime.threads import file_threads
 from .._transaction.connection import stage, stage_async
 from .._transaction.staging import NoLedger, Staging
 from .._transport.http import Http
 from . import operations
+from .announcements import announce
 
 
 class BaseQueue:
@@ -65,20 +67,26 @@ class BaseQueue:
     def _stage(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         def send(items: list[NewItem]) -> list[Staged]:
             try:
-                return stage(connection, self._staging_for(connection), self.name, items)
+                written = stage(connection, self._staging_for(connection), self.name, items)
             except NoLedger:
                 self._http.run(self._create_ledger())
-            return stage(connection, self._staging_for(connection), self.name, items)
+                written = stage(connection, self._staging_for(connection), self.name, items)
+            if announcement := announce(self._http, written.file):
+                announcement.wait()
+            return written.items
 
         return self._middleware.enqueue(self.name, items, send)
 
     async def _stage_async(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         async def send(items: list[NewItem]) -> list[Staged]:
             try:
-                return await stage_async(connection, self._staging_for(connection), self.name, items)
+                written = await stage_async(connection, self._staging_for(connection), self.name, items)
             except NoLedger:
                 await self._http.run_async(self._create_ledger())
-            return await stage_async(connection, self._staging_for(connection), self.name, items)
+                written = await stage_async(connection, self._staging_for(connection), self.name, items)
+            if announcement := announce(self._http, written.file):
+                await file_threads.run(announcement.wait)
+            return written.items
 
         return await self._middleware.enqueue_async(self.name, items, send)
 

@@ -18,6 +18,7 @@ from .._transport import http as _http
 from .._transport.connections import Connections
 from .._transport.ledger_ids import LedgerIds
 from .._transport.private import PRIVATE_URL
+from .._transport.relay import Relay
 from .._worker.attempt import Attempt
 from .._worker.queue_worker import QueueWorker, queue_worker_of
 from .._worker.waits.retries import Retry
@@ -34,6 +35,7 @@ _request, _request_async = Connections.request, Connections.request_async
 _screen = QueueWorker._screen
 _new_record = TransactionalStep._new_record
 _pause = Retry._pause
+_check_with_server = Relay.check_with_server
 
 # Those whose URL is not a test server's, but leads to one, as through a proxy.
 _indirect: WeakSet[Connections] = WeakSet()
@@ -46,6 +48,7 @@ def install() -> None:
         (Connections, "request", _intercept),
         (Connections, "request_async", _intercept_async),
         (BaseQueue, "_staging_for", _staging_for),
+        (Relay, "check_with_server", _check_with_real_server),
         (TransactionalStep, "_new_record", _new_test_record),
         (Retry, "_pause", _skip_pause),
         (QueueWorker, "_screen", _screen_without_deploys),
@@ -56,6 +59,12 @@ def install() -> None:
 def _staging_for(queue: BaseQueue, connection: Any) -> Staging:
     ledger = ledger_at(queue._http.endpoint.url) or exclusive_ledger()
     return TestStaging(queue._staging, ledger, connection) if ledger else queue._staging
+
+
+def _check_with_real_server(relay: Relay, url: str) -> None:
+    """During a test, ACTA_URL names the kit's server in place of the application's database."""
+    if not ledger_at(url):
+        _check_with_server(relay, url)
 
 
 def _new_test_record(call: TransactionalStep, step: str) -> StepRecord:

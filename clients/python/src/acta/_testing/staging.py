@@ -36,6 +36,7 @@ class TestStaging(Staging):
 
     def __init__(self, original: Staging, ledger: TestLedger, connection: Any) -> None:
         vars(self).update(vars(original))
+        self.has_relay = True
         self._ledger = ledger
         self._connection = connection
         self._name = f"test-{uuid.uuid4().hex}"

@@ -2,6 +2,7 @@
 
 import inspect
 import itertools
+import os
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -10,8 +11,7 @@ from typing import Any, NamedTuple, TypeVar, cast
 
 from .._items.options import NewItem
 from .._model.errors import make_queue_full
-from .._model.job import Staged
-from .staging import Dialect, Staging, Statement, Statements
+from .staging import Dialect, Staging, Statement, Statements, Written
 
 T = TypeVar("T")
 
@@ -30,30 +30,30 @@ _DIALECTS: dict[str, Dialect] = {
 _QUEUE_FULL = "ACTA8"
 
 
-def stage(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> list[Staged]:
+def stage(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> Written:
     driver = Driver(connection)
     if driver.is_async:
         raise TypeError(f"{type(connection).__name__} is async; use AsyncClient, or a task's enqueue_in_async")
-    statements, reply = staging.statements(driver.dialect, queue, items), None
+    statements, reply = staging.statements(driver.dialect, queue, items, driver.alias), None
     while True:
         try:
             statement = statements.send(reply)
         except StopIteration as end:
-            return cast(list[Staged], end.value)
+            return cast(Written, end.value)
         with _explaining_errors(staging, driver):
             reply = driver.execute(statement)
 
 
-async def stage_async(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> list[Staged]:
+async def stage_async(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> Written:
     driver = Driver(connection)
     if not driver.is_async:
         raise TypeError(f"{type(connection).__name__} would block the event loop; use Client, or a task's enqueue_in")
-    statements, reply = staging.statements(driver.dialect, queue, items), None
+    statements, reply = staging.statements(driver.dialect, queue, items, driver.alias), None
     while True:
         try:
             statement = statements.send(reply)
         except StopIteration as end:
-            return cast(list[Staged], end.value)
+            return cast(Written, end.value)
         with _explaining_errors(staging, driver):
             reply = await driver.execute_async(statement)
 
@@ -106,6 +106,11 @@ class Driver:
             self.database = connection.vendor if self.package == "django" else self.package
 
     @property
+    def alias(self) -> str | None:
+        """Its entry in Django's `DATABASES`."""
+        return str(self.connection.alias) if self.package == "django" else None
+
+    @property
     def is_postgres(self) -> bool:
         return _DIALECTS.get(self.database) == "postgresql"
 
@@ -136,15 +141,17 @@ class Driver:
     def execute(self, statement: Statement) -> Any:
         if self.package == "sqlalchemy":
             result = self.connection.execute(*_for_sqlalchemy(statement))
-            return result.scalar() if statement.returns else None
+            return _reply_of(result, statement)
         with closing(self._cursor()) as cursor:
             cursor.execute(self._sql_for(cursor, statement), statement.parameters)
+            if statement.returns_rows:
+                return _plain_rows(cursor)
             return _only_value(cursor.fetchone()) if statement.returns else None
 
     async def execute_async(self, statement: Statement) -> Any:
         if self.package == "sqlalchemy":
             result = await self.connection.execute(*_for_sqlalchemy(statement))
-            return result.scalar() if statement.returns else None
+            return _reply_of(result, statement)
         if self.package == "asyncpg":
             return await self.connection.fetchval(_numbered(statement, "${}".format), *statement.parameters)
         async with self._cursor() as cursor:
@@ -185,6 +192,19 @@ def _numbered(statement: Statement, placeholder: Callable[[int], str]) -> str:
 def _for_sqlalchemy(statement: Statement) -> tuple[Any, dict[str, str | None]]:
     clause = sys.modules["sqlalchemy"].text(_numbered(statement, ":p{}".format))
     return clause, {f"p{number}": value for number, value in enumerate(statement.parameters, 1)}
+
+
+def _reply_of(result: Any, statement: Statement) -> Any:
+    """For SQLAlchemy, which takes a pragma without rows for a statement that returns none."""
+    if statement.returns_rows:
+        return result.all() if result.returns_rows else []
+    return result.scalar() if statement.returns else None
+
+
+def _plain_rows(cursor: Any) -> list[list[Any]]:
+    """The application chooses how its sqlite3 connection returns rows and text."""
+    cursor.row_factory = None
+    return [[os.fsdecode(cell) if isinstance(cell, bytes) else cell for cell in row] for row in cursor.fetchall()]
 
 
 def _only_value(row: Any) -> Any:

@@ -19,6 +19,13 @@ class Row(NamedTuple):
     options: str | None
 
 
+class OutboxFile(NamedTuple):
+    """Where a SQLite outbox is. The path is empty for a database in memory."""
+
+    path: str
+    table: str
+
+
 def to_rows(queue: str, jobs: list[dict[str, Any]]) -> list[Row]:
     if not is_name(queue.partition("/")[2]):
         raise ValueError(f"invalid queue {queue!r}: its name must be {NAME_RULE}")

@@ -5,7 +5,7 @@ import re
 from collections.abc import Generator, Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
-from typing import Any, Literal, TypeVar, cast
+from typing import Any, Literal, NamedTuple, TypeVar, cast
 
 from .._hooks.tracing import trace_headers
 from .._items.new_items import encode_items
@@ -15,7 +15,7 @@ from .._model.errors import ActaError
 from .._model.job import Staged
 from .._model.json import encode
 from .._model.wire import timestamp
-from .outbox import USUAL_TABLE, insert, to_rows
+from .outbox import USUAL_TABLE, OutboxFile, insert, to_rows
 
 Dialect = Literal["postgresql", "mysql", "sqlite"]
 
@@ -27,6 +27,8 @@ class Statement:
     sql: str
     parameters: list[str | None]
     returns: bool = False
+    # Only for SQLite.
+    returns_rows: bool = False
 
 
 T = TypeVar("T")
@@ -49,21 +51,33 @@ _MYSQL_NO_SUCH_TABLE = 1146
 
 
 class NoLedger(ActaError):
-    """A PostgreSQL database has neither a ledger nor an outbox. The transaction is unharmed."""
+    """A PostgreSQL database has neither a ledger nor an outbox that is relayed. The transaction is unharmed."""
+
+
+class Written(NamedTuple):
+    items: list[Staged]
+    # Set if the items are in a SQLite outbox, of which the client's private server must be told.
+    file: OutboxFile | None = None
 
 
 class Staging:
-    def __init__(self, outbox: str | None, wake: bool) -> None:
+    def __init__(self, outbox: str | None, wake: bool, has_relay: bool) -> None:
+        """`has_relay` says that the user has arranged for one, by the option or on a shared server."""
         if outbox is not None and not re.fullmatch(r"([a-z_][a-z0-9_]*\.)?[a-z_][a-z0-9_]*", outbox):
             raise ValueError(f"invalid outbox {outbox!r}: use a table's name in lower case, such as {USUAL_TABLE}")
         self._forces_outbox = outbox is not None
         self.table = outbox or USUAL_TABLE
         self._wake = wake
+        self.has_relay = has_relay
+        # The entry of Django's `DATABASES` that its workers relay.
+        self.relayed_alias: str | None = None
 
-    def statements(self, dialect: Dialect, queue: str, items: Iterable[NewItem]) -> Statements[list[Staged]]:
+    def statements(
+        self, dialect: Dialect, queue: str, items: Iterable[NewItem], alias: str | None
+    ) -> Statements[Written]:
         jobs = encode_items(items)
         if not jobs:
-            return []
+            return Written([])
         has_ledger, knows_typed, has_outbox, now = False, False, True, datetime.now(timezone.utc)
         if dialect == "postgresql":
             probe = Statement(_PROBE, [self.quoted_table(dialect)], returns=True)
@@ -73,10 +87,18 @@ class Staging:
         jobs = [{"payload": None, **context, **job} for job in jobs]
         if has_ledger and not self._forces_outbox:
             jobs = list(map(as_typed if knows_typed else unmarked, jobs))
-            return (yield from self._add_to_ledger(queue, jobs, now))
+            return Written((yield from self._add_to_ledger(queue, jobs, now)))
         if not has_outbox:
             raise self.missing_table(dialect)
-        return (yield from self._add_to_outbox(dialect, queue, list(map(as_typed, jobs)), now))
+        write = self._add_to_outbox(dialect, queue, list(map(as_typed, jobs)), now)
+        if self.has_relay or (alias and alias == self.relayed_alias):
+            return Written((yield from write))
+        places = (yield from _sqlite_places(self.table)) if dialect == "sqlite" else {}
+        if any(place.path for place in places.values()):
+            staged = yield from write
+            if (file := (yield from _with_table(places))).path:
+                return Written(staged, file)
+        raise self._missing_relay(dialect)
 
     def _add_to_ledger(self, queue: str, jobs: list[dict[str, Any]], now: datetime) -> Statements[list[Staged]]:
         rows = json.loads((yield Statement(_ENQUEUE, [queue, encode(as_in_sql(jobs, now)).decode()], returns=True)))
@@ -98,9 +120,22 @@ class Staging:
         option = "" if self.table == USUAL_TABLE else f" --table {self.table}"
         may_have_ledger = dialect == "postgresql" and not self._forces_outbox
         nor_ledger = " and no ledger" if may_have_ledger else ""
+        and_relay = ", and run a relay" if self.has_relay else ""
         return (NoLedger if may_have_ledger else ActaError)(
             f"this database has no table {self.table}{nor_ledger}; create the table with the output of "
-            f"`orchestrator outbox ddl --for {dialect.replace('postgresql', 'postgres')}{option}`, and run a relay"
+            f"`orchestrator outbox ddl --for {dialect.replace('postgresql', 'postgres')}{option}`{and_relay}"
+        )
+
+    def _missing_relay(self, dialect: Dialect) -> ActaError:
+        if dialect == "sqlite":
+            advice = "keep the table in a file"
+        else:
+            url = f"{dialect.replace('postgresql', 'postgres')}://USER:PASSWORD@HOST/DATABASE"
+            advice = f"give this client and its workers' clients `relay=\"{url}\"` with this database's URL"
+        return (NoLedger if dialect == "postgresql" and not self._forces_outbox else ActaError)(
+            f"nothing would deliver these jobs from the table {self.table} to the ledger; {advice}, or pass "
+            '`relay="elsewhere"` if `orchestrator serve --outbox` or `orchestrator outbox relay` does it. '
+            "ACTA_RELAY takes the same values"
         )
 
     def is_missing_table(self, error: Exception) -> bool:
@@ -111,6 +146,27 @@ class Staging:
                 return f"{self.table}'" in str(raised.args[-1])
         # SQLite has no code for it.
         return bool(re.search(rf"no such table: \S*{self.table}", str(error)))
+
+
+def _sqlite_places(table: str) -> Statements[dict[str, OutboxFile]]:
+    """Where the table may be, by schema, in the order in which SQLite looks for it.
+
+    `SELECT FROM pragma_database_list` would begin to read, after which a write fails at once if another came between.
+    """
+    schema, _, name = table.rpartition(".")
+    rows = yield Statement("PRAGMA database_list", [], returns_rows=True)
+    files = {each.lower(): file for _, each, file in rows if each != "temp"}
+    return {each: OutboxFile(file, name) for each, file in files.items() if schema in ("", each)}
+
+
+def _with_table(places: dict[str, OutboxFile]) -> Statements[OutboxFile]:
+    """With attached databases this reads, so it comes after the write."""
+    *earlier, (_, last) = places.items()
+    for schema, file in earlier:
+        quoted = schema.replace('"', '""')
+        if (yield Statement(f'PRAGMA "{quoted}".table_info("{file.table}")', [], returns_rows=True)):
+            return file
+    return last
 
 
 def as_in_sql(jobs: list[dict[str, Any]], now: datetime) -> list[dict[str, Any]]:

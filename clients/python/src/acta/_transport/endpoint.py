@@ -4,7 +4,6 @@ import os
 import ssl
 from base64 import b64encode
 from collections.abc import Callable
-from functools import partial
 from hashlib import sha256
 from urllib.parse import unquote_to_bytes
 
@@ -14,7 +13,7 @@ from .._runtime.logger import logger
 from .._version import __version__
 from .ledger_ids import LedgerIds
 from .local_server import LocalServer
-from .private import PRIVATE_URL, PrivateServer, is_database_url, private_server
+from .private import PRIVATE_URL, Outboxes, PrivateServer, is_database_url, private_server
 from .proxies import find_proxy
 
 DEFAULT_URL = "http://127.0.0.1:7878"
@@ -23,7 +22,7 @@ DEFAULT_URL = "http://127.0.0.1:7878"
 class Endpoint:
     """The constructor never raises, so that a caller can delete the URL and the token before `check` raises."""
 
-    def __init__(self, url: str | None, token: str | None) -> None:
+    def __init__(self, url: str | None, token: str | None, outboxes: Outboxes = ()) -> None:
         self.is_from_environment = not url
         self.has_answered = False
         self.ledger_ids = LedgerIds()
@@ -31,24 +30,28 @@ class Endpoint:
         self._proxy: httpx.URL | None = None
         # Set for a server's URL without credentials.
         self.local: LocalServer | None = None
-        self._find_private: Callable[[], PrivateServer] | None = None
+        self.outboxes = outboxes
+        self._find_private: Callable[[Outboxes], PrivateServer] | None = None
+        self._private: PrivateServer | None = None
         url = url or os.environ.get("ACTA_URL") or DEFAULT_URL
         if is_database_url(url):
-            self.use_private(partial(_same, private_server(url)))
+            self.use_private(private_server(url, outboxes=outboxes).relaying)
         else:
             self._fault = self._read(url)
 
     def __repr__(self) -> str:
         return "<Endpoint>"
 
-    def use_private(self, find: Callable[[], PrivateServer]) -> None:
+    def use_private(self, find: Callable[[Outboxes], PrivateServer]) -> None:
         """Send each request to the private server that `find` returns then."""
         self._find_private, self._fault, self._token, self._proxy = find, None, "", None
         self.url, self._url, self.local = PRIVATE_URL, httpx.URL(PRIVATE_URL), None
 
     @property
     def private(self) -> PrivateServer | None:
-        return self._find_private() if self._find_private else None
+        if self._find_private:
+            self._private = self._find_private(self.outboxes)  # A server ends once nothing refers to it.
+        return self._private
 
     def check(self) -> None:
         if self._fault:
@@ -109,8 +112,3 @@ class Endpoint:
         elif self._token.strip():
             headers["Authorization"] = f"Bearer {self._token.strip()}"
         return headers
-
-
-def _same(server: PrivateServer) -> PrivateServer:
-    """Not a lambda, because an isolated handler's process gets the endpoint as a pickle."""
-    return server

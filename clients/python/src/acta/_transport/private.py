@@ -20,6 +20,7 @@ from .._runtime.threads import connection_threads
 from .._version import __version__
 from .launcher import HOW_TO_INSTALL, Address, ServerProcess, find_binary
 from .mark import mark_new_programs, own_mark
+from .relay import Outbox
 
 # Stands for the server in a request's URL, until the request is sent.
 PRIVATE_URL = "http://private-server.invalid"
@@ -28,7 +29,9 @@ PRIVATE_URL = "http://private-server.invalid"
 SHORTAGES = {errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ETXTBSY}
 _USAGE_ERROR = 2
 
-_servers: "weakref.WeakValueDictionary[tuple[str, str], PrivateServer]" = weakref.WeakValueDictionary()
+Outboxes = tuple[Outbox, ...]
+
+_servers: "weakref.WeakValueDictionary[tuple[str, str, Outboxes], PrivateServer]" = weakref.WeakValueDictionary()
 _lock = PerProcess(threading.RLock)
 # It outlives its clients, so that a client for each web request does not start a server each time.
 _last_used: "PrivateServer | None" = None
@@ -43,11 +46,11 @@ def is_database_url(url: object) -> bool:
     return isinstance(url, str) and bool(re.match(r"(sqlite|file|postgres(ql)?(\+\w+)?):", url))
 
 
-def private_server(url: str, folder: str | None = None) -> "PrivateServer":
+def private_server(url: str, folder: str | None = None, outboxes: Outboxes = ()) -> "PrivateServer":
     """A relative path starts in `folder`, or else in the working directory. This starts nothing."""
-    if url.startswith("postgres"):
+    if url.startswith("postgres") and not any(outbox.source.startswith("sqlite") for outbox in outboxes):
         folder = ""
-    key = url, os.getcwd() if folder is None else folder
+    key = url, os.getcwd() if folder is None else folder, outboxes
     with _lock.get():
         return _servers.get(key) or _servers.setdefault(key, PrivateServer(*key))
 
@@ -55,11 +58,11 @@ def private_server(url: str, folder: str | None = None) -> "PrivateServer":
 class PrivateServer:
     """It starts its process at the first request, and again after that has ended."""
 
-    def __init__(self, url: str, folder: str) -> None:
-        self._url, self._folder = url, folder
+    def __init__(self, url: str, folder: str, outboxes: Outboxes) -> None:
+        self._url, self._folder, self._outboxes = url, folder, outboxes
         self.is_postgres = url.startswith("postgres")
         # The same in all processes that use the ledger in this way.
-        self.place = sha256(json.dumps([url, folder]).encode()).hexdigest()
+        self.place = sha256(json.dumps([url, "" if self.is_postgres else folder]).encode()).hexdigest()
         self._process: PerProcess[ServerProcess | None] = PerProcess(lambda: None)
         # Set in a process that gets the address from its parent.
         self._lender: PerProcess[Callable[[float], Address] | None] = PerProcess(lambda: None)
@@ -67,7 +70,17 @@ class PrivateServer:
         weakref.finalize(self, _let_go, self._process).atexit = False
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return private_server, (self._url, self._folder)
+        return private_server, (self._url, self._folder, self._outboxes)
+
+    @property
+    def current_run(self) -> object:
+        """It differs after a restart, and is None while no process runs."""
+        process = self._process.get()
+        return self._lender.get() or (None if process is None or process.has_ended else process)
+
+    def relaying(self, outboxes: Outboxes) -> "PrivateServer":
+        """The server of the same ledger that relays these outboxes."""
+        return self if outboxes == self._outboxes else private_server(self._url, self._folder, outboxes)
 
     def address(self, timeout: float) -> Address:
         if lender := self._lender.get():
@@ -91,7 +104,7 @@ class PrivateServer:
     def borrow(self, lender: Callable[[float], Address]) -> None:
         """In a child process: get the address from the parent, for as long as the child lives."""
         # The parent may have changed its folder since it made its client. The child makes its own in the new folder.
-        for server in self, private_server(self._url):
+        for server in self, private_server(self._url), private_server(self._url, outboxes=self._outboxes):
             server._folder, server.place = self._folder, self.place
             server._lender.set(lender)
             _borrowed.append(server)
@@ -119,7 +132,8 @@ class PrivateServer:
 
     def _request(self) -> bytes:
         request = {"url": self._url, "folder": self._folder, "release": __version__, "mark": own_mark.get()}
-        return json.dumps(request).encode() + b"\n"
+        outboxes = [outbox._asdict() for outbox in self._outboxes]
+        return json.dumps({**request, "outboxes": outboxes}).encode() + b"\n"
 
 
 def _start() -> ServerProcess:

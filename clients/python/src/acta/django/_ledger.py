@@ -11,7 +11,7 @@ from django.db import connections
 from django.db.backends.base.creation import BaseDatabaseCreation
 
 from .._transport import http
-from .._transport.private import PrivateServer, private_server
+from .._transport.private import Outboxes, PrivateServer, private_server
 
 # The `OPTIONS` of a database that are Django's or the driver's own. The others are settings of the connection.
 _NOT_FOR_CONNECTIONS = {
@@ -27,7 +27,7 @@ _NOT_FOR_CONNECTIONS = {
 }
 _SUFFIX = ".acta"
 
-_in_use: dict[str, PrivateServer] = {}
+_in_use: set[PrivateServer] = set()
 
 
 def check_ledger(alias: str) -> bool:
@@ -41,11 +41,16 @@ def check_ledger(alias: str) -> bool:
     return bool(vendor == "postgresql")
 
 
-def server_of(alias: str) -> PrivateServer:
+def server_of(alias: str, outboxes: Outboxes) -> PrivateServer:
     """Asked at each request, because Django's test runner changes the settings after it has imported the project."""
-    _end_with_test_databases()
-    server = _in_use[alias] = private_server(_url_of(connections[alias]))
+    server = private_server(_url_of(connections[alias]), outboxes=outboxes)
+    end_with_test_databases(server)
     return server
+
+
+def end_with_test_databases(server: PrivateServer) -> None:
+    _watch_test_databases()
+    _in_use.add(server)
 
 
 def _url_of(connection: Any) -> str:
@@ -55,6 +60,11 @@ def _url_of(connection: Any) -> str:
             return f"sqlite:{Path(_temporary_folder().name, 'acta.db')}"
         # In a file of its own, because SQLite has one write lock, which any `atomic()` may hold.
         return f"sqlite:{Path(settings['NAME']).absolute()}{_SUFFIX}"
+    return postgres_url(connection)
+
+
+def postgres_url(connection: Any) -> str:
+    settings = connection.settings_dict
     given = {name.lower(): settings[name] for name in ("HOST", "PORT", "USER", "PASSWORD") if settings[name]}
     given |= {name: value for name, value in settings["OPTIONS"].items() if name not in _NOT_FOR_CONNECTIONS}
     if role := settings["OPTIONS"].get("assume_role"):
@@ -68,13 +78,13 @@ def _temporary_folder() -> tempfile.TemporaryDirectory[str]:
 
 
 @cache
-def _end_with_test_databases() -> None:
+def _watch_test_databases() -> None:
     """PostgreSQL does not drop a test's database while a private server is connected. Django has no signal for that."""
     destroy = BaseDatabaseCreation.destroy_test_db
 
     @wraps(destroy)
     def stop_and_destroy(creation: Any, *arguments: Any, **options: Any) -> None:
-        for server in _in_use.values():
+        for server in list(_in_use):
             server.stop()
             for each in list(http.instances):  # The next run creates a database of the same name.
                 each.endpoint.ledger_ids.forget(server.place)

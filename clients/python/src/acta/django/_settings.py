@@ -16,10 +16,10 @@ from .._items.options import ItemOptions
 from .._model.wire import NAME_RULE, is_name
 from .._producing.producer import BaseQueue
 from .._runtime.logger import logger
-from .._worker.worker import Worker
 from ._any_queue import DeclaredQueues, queues_known_to_every_worker, queues_of_imported_tasks
 from ._jobs import check_task_options
 from ._ledger import check_ledger, server_of
+from ._relay import RelayingWorker, leave_relay_to_workers
 from ._running import TaskHandler
 
 _OPTIONS = ("CLIENT", "DATABASE", "JOB", "LEDGER", "MIDDLEWARE", "QUEUE_PREFIX", "WORKER")
@@ -55,11 +55,13 @@ class Settings:
             self.client = Client(**arguments, middleware=middleware)
             if ledger is not None:
                 self.client._http.endpoint.use_private(partial(server_of, ledger))
+        if self.database is not None:
+            leave_relay_to_workers(self.client, self.database)
         self._prefix = options.get("QUEUE_PREFIX", "")
         with self._reading("QUEUES"):
             queues = [self.queue(name) for name in _as_list(entry.get("QUEUES") or ["default"])]
         with self._reading("WORKER"):
-            self.worker = Worker(dict.fromkeys(queues, 1), **options.get("WORKER", {}))
+            self.worker = RelayingWorker(dict.fromkeys(queues, 1), **options.get("WORKER", {}))
         self.worker._handlers.add(None, TaskHandler(alias))
         self._accepts_any_queue = not entry.get("QUEUES", ["default"])
         self._checked_queues: set[str] = set()
