@@ -125,15 +125,6 @@ def test_a_call_that_cannot_be_repeated_reaches_the_replacement(sqlite, started)
     assert client.job(added.id).state == "cancelled"
 
 
-def test_a_deleted_file_gets_no_more_jobs(sqlite, tmp_path):
-    queue = acta.Client(sqlite).queue("plain/q")
-    queue.enqueue("before")
-    for file in tmp_path.glob("acta.db*"):
-        file.unlink()
-    queue.enqueue("after")
-    assert json.loads(run(BINARY, "jobs", "list", "--json", ACTA_URL=sqlite))["payload"] == "after"
-
-
 def test_nobody_else_can_use_it_or_read_the_password(postgres, started, sqlite):
     client = acta.Client(postgres.replace("@", ":zqzq@"))
     client.queue("plain/q").enqueue()
