@@ -1,4 +1,4 @@
-// Signs of life: files that only the kernel keeps alive for a process, so that others on its machine can prove its end.
+// A worker's signs of life, by which others on its machine can prove its end.
 //
 // On Linux a sign is a Unix socket, which refuses connections once its process is gone. Elsewhere it is a file that is
 // open exclusively. The Rust and Python workers use the same folders and names.
@@ -6,25 +6,16 @@
 import { createHash } from "node:crypto";
 import fs from "node:fs";
 import net from "node:net";
-import { hostname, tmpdir } from "node:os";
+import { hostname } from "node:os";
 import { join } from "node:path";
+import { EXCLUSIVE, IS_WINDOWS, isPrivate, orElse, probeFile, probeSocket, signFolders } from "../sign-files.js";
 
 const IS_LINUX = process.platform === "linux";
-const IS_WINDOWS = process.platform === "win32";
-// Node.js has no names for libuv's flag on Windows, and for `O_EXLOCK` on macOS and the BSDs.
-const EXCLUSIVE = IS_WINDOWS ? 0x10000000 : 0x20 | fs.constants.O_NONBLOCK;
 const ID = /^[0-9a-f]{13}$/;
+/** The ending of an empty file which says that the sign beside it is a stream socket. */
+const STREAM = ".stream";
 
 const sha256 = (text: string) => createHash("sha256").update(text).digest("hex");
-
-/** A sign that is missing or unreadable proves nothing, so no error here is worth more than a default. */
-function orElse<T>(work: () => T, otherwise: T): T {
-  try {
-    return work();
-  } catch {
-    return otherwise;
-  }
-}
 
 /** A folder may be shared with another machine, whose signs would all look dead. */
 function machine(): string {
@@ -32,17 +23,9 @@ function machine(): string {
   return (IS_WINDOWS && process.env.COMPUTERNAME) || hostname();
 }
 
-/** Docker keeps `/tmp` when it restarts a container, and Kubernetes keeps `/dev/shm`. */
 function folders(): string[] {
-  const user = process.geteuid?.();
-  const isPrivate = (folder: string) => {
-    orElse(() => fs.mkdirSync(folder, 0o700), undefined);
-    const found = fs.lstatSync(folder);
-    return found.isDirectory() && (IS_WINDOWS || (found.uid === user && (found.mode & 0o022) === 0));
-  };
-  const parents = IS_WINDOWS ? [tmpdir()] : ["/dev/shm", "/tmp"];
-  const all = parents.map((parent) => join(parent, `acta-${user ?? "workers"}`));
-  return all.filter((folder) => orElse(() => isPrivate(folder), false));
+  for (const folder of signFolders()) orElse(() => fs.mkdirSync(folder, 0o700), undefined);
+  return signFolders().filter(isPrivate);
 }
 
 /** Returns a function that lets go of the sign. */
@@ -57,18 +40,13 @@ async function hold(path: string): Promise<() => void> {
   await new Promise<void>((resolve, reject) =>
     server.on("error", reject).listen({ path: unready, exclusive: true }, resolve),
   );
+  orElse(() => fs.writeFileSync(path + STREAM, ""), undefined);
   orElse(() => fs.renameSync(unready, path), undefined);
   return () => server.close();
 }
 
-async function isDead(path: string): Promise<boolean> {
-  if (!IS_LINUX) return orElse(() => (fs.closeSync(fs.openSync(path, EXCLUSIVE)), true), false);
-  const probe = net.connect(path);
-  const refused = new Promise<boolean>((resolve) => {
-    probe.on("connect", () => resolve(false));
-    probe.on("error", ({ code }: NodeJS.ErrnoException) => resolve(code === "ECONNREFUSED"));
-  });
-  return refused.finally(() => probe.destroy());
+function remove(path: string): void {
+  for (const file of [path, path + STREAM]) orElse(() => fs.unlinkSync(file), undefined);
 }
 
 /** The signs of the workers whose channels have the same `place`. */
@@ -76,6 +54,8 @@ export class Signs {
   #folders: string[] = [];
   #prefix = "";
   readonly #held: (() => void)[] = [];
+  /** The sockets that have given another answer than a refusal. */
+  readonly #answered = new Set<string>();
 
   constructor(
     place: string,
@@ -93,25 +73,26 @@ export class Signs {
       if (!release) continue;
       this.#held.push(release);
       // Some file systems cannot tell.
-      if (await isDead(path)) orElse(() => fs.unlinkSync(path), undefined);
+      if (await this.#isDead(path)) remove(path);
     }
   }
 
   /** The other workers whose processes have ended. */
   async dead(): Promise<string[]> {
+    for (const path of this.#answered) if (!fs.existsSync(path)) this.#answered.delete(path);
     const dead = [];
     for (const folder of this.#folders) {
       for (const name of orElse(() => fs.readdirSync(folder), [])) {
         const id = name.slice(this.#prefix.length);
         const isSibling = name.startsWith(this.#prefix) && ID.test(id) && id !== this.own;
-        if (isSibling && (await isDead(join(folder, name)))) dead.push(id);
+        if (isSibling && (await this.#isDead(join(folder, name)))) dead.push(id);
       }
     }
     return dead;
   }
 
   takeDown(id: string): void {
-    for (const path of this.#paths(id)) orElse(() => fs.unlinkSync(path), undefined);
+    for (const path of this.#paths(id)) remove(path);
   }
 
   /** Takes down the worker's own signs. Windows removes them only once they are closed. */
@@ -119,6 +100,14 @@ export class Signs {
     this.takeDown(this.own);
     for (const release of this.#held.splice(0)) release();
     this.takeDown(this.own);
+  }
+
+  /** Rust and Python hold datagram sockets, and under gVisor those refuse a stream even while they live. */
+  async #isDead(path: string): Promise<boolean> {
+    if (!IS_LINUX) return probeFile(path) === "opened";
+    const answer = await probeSocket(path);
+    if (answer === "connected" || answer === "EPROTOTYPE") this.#answered.add(path);
+    return answer === "ECONNREFUSED" && (this.#answered.has(path) || fs.existsSync(path + STREAM));
   }
 
   #paths(id: string): string[] {
