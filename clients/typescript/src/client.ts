@@ -224,8 +224,8 @@ export class Client {
    */
   async result<Result = unknown>(job: string | JobRef<Result>, options: KeyOptions = {}): Promise<Stored<Result>> {
     refuseUnknown(options, KEY_OPTIONS);
-    return this.#withId(job, options, async (id, scope) => {
-      const watch = new Watch(this.#http, jobPath(id));
+    return this.#withId(job, options, async (id, headers, scope) => {
+      const watch = new Watch(this.#http, jobPath(id), headers);
       for (;;) {
         const found = await watch.next(scope);
         if (found.state === "succeeded")
@@ -279,7 +279,9 @@ export class Client {
     options: ActionOptions & KeyOptions & { force?: boolean | undefined } = {},
   ): Promise<void> {
     refuseUnknown(options, ["reason", "force", ...KEY_OPTIONS]);
-    await this.#withId(job, options, (id, scope) => this.#http.send(action(id, "cancel", options, "force"), scope));
+    await this.#withId(job, options, (id, headers, scope) =>
+      this.#http.send({ ...action(id, "cancel", options, "force"), headers }, scope),
+    );
   }
 
   /**
@@ -312,10 +314,11 @@ export class Client {
     options: KeyOptions & { idempotencyKey?: string | undefined } = {},
   ): Promise<void> {
     refuseUnknown(options, ["idempotencyKey", ...KEY_OPTIONS]);
-    const headers = { "idempotency-key": keyHeader(options.idempotencyKey ?? randomUUID()) };
+    const keyed = { "idempotency-key": keyHeader(options.idempotencyKey ?? randomUUID()) };
     const json = encode("payload", payload);
     this.#http.cipher.refuseLateKeys();
-    await this.#withId(job, options, (id, scope) => {
+    await this.#withId(job, options, (id, ofQueue, scope) => {
+      const headers = { ...keyed, ...ofQueue };
       const body = withMember({ name }, "payload", this.#http.cipher.encrypt("payload", json, id));
       return this.#http.send({ method: "POST", path: `${jobPath(id)}/signal`, headers, body }, scope);
     });
@@ -361,9 +364,15 @@ export class Client {
     );
   }
 
-  #withId<T>(job: string | JobRef, options: KeyOptions, send: (id: string, scope: Scope) => Promise<T>): Promise<T> {
+  #withId<T>(
+    job: string | JobRef,
+    options: KeyOptions,
+    send: (id: string, headers: Request["headers"], scope: Scope) => Promise<T>,
+  ): Promise<T> {
     const http = this.#http;
-    return bounded(options, http.timeoutMs, (scope) => withJobId(http, job, options, scope, (id) => send(id, scope)));
+    return bounded(options, http.timeoutMs, (scope) =>
+      withJobId(http, job, options, scope, (id, headers) => send(id, headers, scope)),
+    );
   }
 
   #act<Body>(job: string | JobRef, name: string, options: ActionOptions, ...flags: string[]): Promise<Body> {

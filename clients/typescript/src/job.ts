@@ -146,7 +146,7 @@ export function toJob(raw: Wire<"Item">, cipher: Cipher): Job {
   };
 }
 
-export function queueOf(raw: Wire<"Item">): string {
+function queueOf(raw: Wire<"Item">): string {
   if (raw.namespace) return `plain/${raw.namespace}`;
   // Only the status tells the other kinds apart. Both have `claimed`, but in a job queue it covers two states, so there it
   // comes with `state`.

@@ -3,9 +3,9 @@
 import { CALL_OPTIONS, type CallOptions, type Scope } from "./bounds.js";
 import { definitionOf } from "./definition.js";
 import { ApiError, ValidationError } from "./errors.js";
-import { get, type Http } from "./http.js";
-import { type JobRef, queueOf } from "./job.js";
-import { idOf, isId, isLabel, jobPath, qualify } from "./names.js";
+import { get, type Http, type Request } from "./http.js";
+import type { JobRef } from "./job.js";
+import { idOf, isId, isLabel, qualify } from "./names.js";
 import type { Wire } from "./wire.js";
 
 /**
@@ -15,10 +15,7 @@ import type { Wire } from "./wire.js";
  * lists them. {@link JobDefinition.ref} narrows the search to the jobs of a definition.
  */
 export interface KeyOptions extends CallOptions {
-  /**
-   * Look for the key or the id only in this queue; by default that of the definition whose `ref` is given. With an id,
-   * the token must be able to read the job.
-   */
+  /** Look for the key or the id only in this queue; by default that of the definition whose `ref` is given. */
   queue?: string | undefined;
 }
 
@@ -27,7 +24,8 @@ export const KEY_OPTIONS = ["queue", ...CALL_OPTIONS];
 const isNotFound = (error: unknown): error is ApiError => error instanceof ApiError && error.status === 404;
 
 /**
- * Calls `send` with the job's id, and again with another if the job turns out to be given by its key.
+ * Calls `send` with the job's id, and again with another if the job turns out to be given by its key. The
+ * `headers` make the server refuse a job of another queue.
  * @internal
  */
 export async function withJobId<T>(
@@ -35,16 +33,13 @@ export async function withJobId<T>(
   job: string | JobRef,
   options: KeyOptions,
   scope: Scope,
-  send: (id: string) => Promise<T>,
+  send: (id: string, headers: Request["headers"]) => Promise<T>,
 ): Promise<T> {
   const definition = definitionOf(job);
   const queue = options.queue === undefined ? definition?.queue : qualify(options.queue);
   const key = typeof job === "string" ? job : definition && job.id;
-  if (!isLabel(key)) {
-    const refusal = queue && (await checkQueue(http, idOf(job), queue, scope));
-    if (refusal) throw refusal;
-    return send(idOf(job));
-  }
+  const headers = queue === undefined ? undefined : { "acta-queue": queue };
+  if (!isLabel(key)) return send(idOf(job), headers);
 
   const lookUp = async (missing: Error) => {
     try {
@@ -54,27 +49,12 @@ export async function withJobId<T>(
       throw isNotFound(error) ? missing : error;
     }
   };
-  if (!isId(key))
-    return send(
-      await lookUp(new ValidationError(`no job has the key ${JSON.stringify(key)}, and it is not a job's id`)),
-    );
-  const refusal = queue && (await checkQueue(http, key, queue, scope));
-  if (refusal) return send(await lookUp(refusal));
-  return send(key).catch(async (error: unknown) => {
-    if (!isNotFound(error)) throw error;
-    return send(await lookUp(error));
-  });
-}
-
-/** Returns why the text is not known to be the id of a job in this queue. It may still be a key. */
-async function checkQueue(http: Http, text: string, queue: string, scope: Scope): Promise<ApiError | undefined> {
-  try {
-    const actual = queueOf((await http.send<Wire<"Item">>(get(jobPath(text)), scope)).body);
-    return actual === queue ? undefined : new ApiError(`${text} is in ${actual}, not in ${queue}`, 404, "not-found");
-  } catch (error) {
-    if (isNotFound(error)) return error;
-    if (!(error instanceof ApiError) || error.status !== 403) throw error;
-    const fix = `If it is an id, pass the id alone, because its job cannot be read: ${error.message}`;
-    return new ApiError(`no job of ${queue} has the key ${text}. ${fix}`, error.status, error.code);
+  if (!isId(key)) {
+    const missing = new ValidationError(`no job has the key ${JSON.stringify(key)}, and it is not a job's id`);
+    return send(await lookUp(missing), headers);
   }
+  return send(key, headers).catch(async (error: unknown) => {
+    if (!isNotFound(error)) throw error;
+    return send(await lookUp(error), headers);
+  });
 }

@@ -21,6 +21,7 @@ export class Watch {
   constructor(
     private readonly http: Http,
     private readonly path: string,
+    private readonly headers?: Request["headers"],
   ) {}
 
   /** The job as it is at the first call, and then as soon as it differs from the one returned last. */
@@ -41,8 +42,9 @@ export class Watch {
   }
 
   #request(): Request {
-    if (this.#version === undefined) return get(this.path);
-    return { ...get(this.path, { wait: `${LONG_POLL_MS}ms`, seen: this.#version }), heldMs: LONG_POLL_MS };
+    const { path, headers } = this;
+    if (this.#version === undefined) return { ...get(path), headers };
+    return { ...get(path, { wait: `${LONG_POLL_MS}ms`, seen: this.#version }), headers, heldMs: LONG_POLL_MS };
   }
 
   /** Spaces out requests that are answered at once, as by an older server or one that is shutting down. */

@@ -56,7 +56,7 @@ for (const kind of ["plain", "jobs", "transactions"]) {
     const job = await queue.enqueue();
     const namesake = queue.name.replace(kind, kind === "jobs" ? "transactions" : "jobs");
     for (const other of [fixture(server, { kind }).queue.name, namesake]) {
-      const refusal = { code: "not-found", message: `${job.id} is in ${queue.name}, not in ${other}` };
+      const refusal = { code: "invalid", field: "queue", message: new RegExp(`(?=.*${queue.name})(?=.*${other})`) };
       const ref = defineJob({ name: "pay", queue: other }).ref(job.id);
       for (const [target, options] of [[job.id, { queue: other }], [job, { queue: other }], [ref]]) {
         await assert.rejects(client.cancel(target, options), refusal);
@@ -71,7 +71,7 @@ for (const kind of ["plain", "jobs", "transactions"]) {
   });
 }
 
-test("a token that cannot read gives a queue only with a key", async (context) => {
+test("a token that only signals gives a queue with a key or an id", async (context) => {
   const own = await start();
   context.after(own.stop);
   const queue = "plain/orders";
@@ -80,6 +80,6 @@ test("a token that cannot read gives a queue only with a key", async (context) =
   const { client } = fixture(own, { token });
   await client.signal("order-7", "paid", 1, { queue });
   await client.signal(job.id, "paid");
-  await assert.rejects(client.signal("order-8", "paid", 1, { queue }), /no job of plain\/orders has the key order-8/);
-  await assert.rejects(client.signal(job.id, "paid", 1, { queue }), { status: 403, message: /pass the id alone/ });
+  await client.signal(job.id, "paid", 1, { queue });
+  await assert.rejects(client.signal("order-8", "paid", 1, { queue }), { code: "not-found" });
 });
