@@ -73,6 +73,5 @@ for (const [expected, url, query, PGSSLMODE, full = true] of [
   );
 }
 
-test("the authorities of Node.js are trusted", { todo: "the server does not read `authorities` yet" }, (context) =>
-  compare(context, `${BY_NAME}?sslmode=require`, { NODE_EXTRA_CA_CERTS: postgres.authority }, "encrypted"),
-);
+test("the authorities of Node.js are trusted", (context) =>
+  compare(context, `${BY_NAME}?sslmode=require`, { NODE_EXTRA_CA_CERTS: postgres.authority }, "encrypted"));

@@ -4,7 +4,7 @@ import { startServer } from "acta-client/testing";
 import { mailer, trial, trialWorker } from "./trial.js";
 
 test("a customer who does not pay is reminded after 17 days", async (t) => {
-  const server = await startServer({ otherServers: "refuse" });
+  const server = await startServer();
   t.after(server.stop);
   const send = t.mock.method(mailer, "send", async () => {});
   const subjects = () => send.mock.calls.map((call) => call.arguments[1]);

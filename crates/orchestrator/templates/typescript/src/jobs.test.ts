@@ -4,7 +4,7 @@ import { startServer } from "acta-client/testing";
 import { addTax, createWorker } from "./jobs.js";
 
 test("tax is added", async (t) => {
-  const server = await startServer({ otherServers: "refuse" });
+  const server = await startServer();
   t.after(server.stop);
 
   const added = await server.client.enqueue(addTax, { country: "DE", cents: 10_000 });
@@ -13,7 +13,7 @@ test("tax is added", async (t) => {
 });
 
 test("an unknown country fails", async (t) => {
-  const server = await startServer({ otherServers: "refuse" });
+  const server = await startServer();
   t.after(server.stop);
 
   await server.client.enqueue(addTax, { country: "XX", cents: 10_000 });
