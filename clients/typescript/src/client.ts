@@ -48,7 +48,8 @@ export interface ClientOptions {
    */
   url?: string | URL | undefined;
   /**
-   * By default `ACTA_TOKEN`.
+   * By default `ACTA_TOKEN`. Without one, the client uses the secret of an `orchestrator serve` that the same user runs
+   * on a loopback address.
    *
    * Enqueueing and declaring schedules need the right `add`, a worker needs `consume`, and `find` needs `read`.
    * `result` and `follow` need `read`, or `follow` for the jobs that the token has added.

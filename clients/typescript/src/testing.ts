@@ -1,6 +1,6 @@
 // `acta-client/testing`: a real server for an application's tests, with a clock that they can move.
 
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
@@ -80,6 +80,7 @@ export interface TestServer {
   stop(): Promise<void>;
 }
 
+const OPEN = "--allow-anonymous";
 const START_MS = 60_000;
 // The application's environment must not point a test at a real ledger.
 const OWN_LEDGER = {
@@ -131,9 +132,10 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
   };
   process.on("exit", onExit);
 
+  const open = args.includes(OPEN) || hasSignIn(root) ? [] : [OPEN];
   const launch = (...more: string[]) => {
     stopping.signal.throwIfAborted();
-    const all = ["--root", root, "--json", "serve", "--listen", `127.0.0.1:${port}`, ...more, ...args];
+    const all = ["--root", root, "--json", "serve", "--listen", `127.0.0.1:${port}`, ...open, ...more, ...args];
     // In the application's folder it would read `orchestrator.toml`.
     child = new Launched(binary, all, { cwd: root, env: OWN_LEDGER });
     return child.started;
@@ -155,6 +157,12 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
     await stop();
     throw error;
   }
+}
+
+/** A server with sign-in refuses to be open. */
+function hasSignIn(root: string): boolean {
+  const settings = join(root, "orchestrator.toml");
+  return existsSync(settings) && /^[\s["']*sign_in\b/m.test(readFileSync(settings, "utf8"));
 }
 
 function openLedger(url: string, isThrowAway: boolean, options: TestServerOptions): TestLedger {

@@ -2,10 +2,11 @@
 
 import http from "node:http";
 import https from "node:https";
-import { isIP } from "node:net";
+import { isIP, type Socket } from "node:net";
 import { urlToHttpOptions } from "node:url";
 import { onAbort, type Signal } from "./bounds.js";
 import { ActaError, UnavailableError, ValidationError } from "./errors.js";
+import { LocalSecret } from "./local-secret.js";
 import type { Logger } from "./logger.js";
 import { findProxy, tunnel } from "./proxy.js";
 import { BYTES, readBody, type Sink, type Upload, writeBody } from "./streaming.js";
@@ -96,6 +97,8 @@ export class Transport implements Channel {
   readonly isPrivate: boolean;
   readonly #address: Address;
   readonly #token: string;
+  /** Stands in for a token. */
+  readonly #local: LocalSecret | undefined;
   readonly #prefix: string;
   readonly #module: typeof http | typeof https;
   readonly #target: http.RequestOptions;
@@ -134,6 +137,8 @@ export class Transport implements Channel {
     this.#pooled = new this.#module.Agent({ keepAlive: true, timeout: IDLE_MS, secureContext });
     this.#fresh = new this.#module.Agent({ secureContext });
     if (proxy && isSecure) for (const agent of [this.#pooled, this.#fresh]) tunnel(agent, url, proxy, proxyTrust);
+    this.#local = this.#token ? undefined : LocalSecret.at(url);
+    for (const agent of [this.#pooled, this.#fresh]) this.#local?.guide(agent);
   }
 
   url(): string {
@@ -151,14 +156,37 @@ export class Transport implements Channel {
   }
 
   redact(text: string): string {
-    return this.#token ? text.replaceAll(this.#token, "[token]") : text;
+    const token = this.#token || this.#local?.latest();
+    return token ? text.replaceAll(token, "[token]") : text;
   }
 
   closeIdle(): void {
     for (const socket of Object.values(this.#pooled.freeSockets).flat()) socket?.destroy();
   }
 
-  exchange(...[exchange, signal, onLookup]: Parameters<Channel["exchange"]>): ReturnType<Channel["exchange"]> {
+  exchange(...all: Parameters<Channel["exchange"]>): ReturnType<Channel["exchange"]> {
+    return this.#local ? this.#tryWithSecret(this.#local, ...all) : this.#try(undefined, ...all);
+  }
+
+  /** A connection that was made just as the server started has no secret. A 401 has changed nothing. */
+  async #tryWithSecret(local: LocalSecret, ...all: Parameters<Channel["exchange"]>): ReturnType<Channel["exchange"]> {
+    for (;;) {
+      let used: { socket: Socket; secret: string | undefined } | undefined;
+      const result = await this.#try(
+        async (socket) => (used = { socket, secret: await local.of(socket) }).secret,
+        ...all,
+      );
+      if (!("status" in result) || result.status !== 401 || !used) return result;
+      used.socket.destroy();
+      const found = await local.find();
+      if (!found || found.secret === used.secret) return result;
+    }
+  }
+
+  #try(
+    secretOf: ((socket: Socket) => Promise<string | undefined>) | undefined,
+    ...[exchange, signal, onLookup]: Parameters<Channel["exchange"]>
+  ): ReturnType<Channel["exchange"]> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       const { upload, receive, heldMs = 0 } = exchange;
@@ -218,12 +246,20 @@ export class Transport implements Channel {
       timer.restart();
       const forget = onAbort(signal, () => abort(signal.reason as Error));
 
+      const send = (secret?: string) => {
+        if (request.destroyed) return;
+        if (secret) request.setHeader("authorization", `Bearer ${secret}`);
+        if (upload) writeBody(request, upload, timer).catch(abort);
+        else request.end(exchange.body);
+      };
+
       request.on("socket", (socket) => {
+        secretOf?.(socket).then(send).catch(abort);
         connected = !socket.connecting;
         if (connected || request.destroyed) return;
         connectTimer = setTimeout(fail, CONNECT_MS, "timed out while connecting");
         const hostname = this.#target.hostname ?? "";
-        if (!isIP(hostname)) {
+        if (!isIP(hostname) && !this.#local?.has(socket)) {
           // Node.js looks names up in the pool that also serves the application's files and cryptography.
           lookup = `the name ${hostname} is still being looked up; DNS is slow, or this process's thread pool is full`;
           onLookup(lookup);
@@ -261,8 +297,7 @@ export class Transport implements Channel {
         response.on("error", cut);
         response.on("end", () => succeed(Buffer.concat(chunks).toString()));
       });
-      if (upload) writeBody(request, upload, timer).catch(abort);
-      else request.end(exchange.body);
+      if (!secretOf) send();
     });
   }
 }
