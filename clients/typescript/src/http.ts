@@ -6,7 +6,7 @@ import { ActaError, ApiError, AttachmentError, LeaseLostError, QueueFullError, U
 import { decode } from "./json.js";
 import type { Logger } from "./logger.js";
 import { startTimer } from "./time.js";
-import { type Channel, type Exchange, type RawResponse, TRY_MS } from "./transport.js";
+import { type Channel, type Exchange, LEDGER_HEADER, type RawResponse, TRY_MS } from "./transport.js";
 import type { Wire } from "./wire.js";
 
 export interface Request extends Exchange {
@@ -46,6 +46,8 @@ const MAX_PAUSE_MS = 2000;
 export class Http {
   /** Called at each outage that a request without an `onOutage` meets. */
   readonly outageListeners = new Set<(waitedMs: number) => void>();
+  /** The id of the first ledger that has answered. The client never uses another. */
+  ledger: string | undefined;
   /** The request whose failure was logged. Others are not, until it ends or any request succeeds. */
   #reported: Request | undefined;
 
@@ -81,8 +83,12 @@ export class Http {
       try {
         const tryMs =
           request.firstTryMs && Math.min(request.firstTryMs * 2 ** Math.max(tries - SHORT_TRIES, 0), TRY_MS);
-        const result = await this.#exchange(tryMs ? { ...request, tryMs } : request, scope);
+        const result = await this.#exchange(
+          Object.assign({ ledger: this.ledger ?? "unknown" }, request, tryMs && { tryMs }),
+          scope,
+        );
         if ("status" in result) {
+          this.ledger ??= result.headers[LEDGER_HEADER]?.[0];
           retryAfterMs = Number(result.headers["retry-after"]?.[0]) * 1000 || 0;
           const body = (request.answersInText && result.status === 200 ? undefined : this.#read(result)) as Body;
           this.#reported = undefined;

@@ -24,6 +24,8 @@ export interface Exchange {
   /** Called when a response with a file begins, for the sink that takes it. */
   receive?: (() => Sink) | undefined;
   headers?: Record<string, string> | undefined;
+  /** The id of the ledger that the request is meant for, or `unknown`. A server with another ledger refuses it. */
+  ledger?: string | undefined;
   /** The longest time for one try, from connecting to the last byte. For a file, it is the longest pause. A large body adds to it. */
   tryMs?: number | undefined;
   /** How long the server may hold the request on purpose. It adds to the bounds of a try. */
@@ -47,6 +49,7 @@ export interface NoResponse {
   why: "unsent" | "stale" | "unknown";
 }
 
+export const LEDGER_HEADER = "acta-ledger";
 export const TRY_MS = 30_000;
 /** Longer than the server's own limit, so that a large batch is not sent again while it is being written. */
 export const MAX_TRY_MS = 130_000;
@@ -191,11 +194,12 @@ export class Transport implements Channel {
       signal.throwIfAborted();
       const { upload, receive, heldMs = 0 } = exchange;
       const fileHeaders = upload && { "content-type": BYTES, "content-length": upload.size };
+      const ledgerHeaders = exchange.ledger && { [LEDGER_HEADER]: exchange.ledger };
       // V8 is slow with objects that begin with a spread and then get more members.
       const request = this.#module.request({
         method: exchange.method,
         path: this.#prefix + exchange.path,
-        headers: Object.assign({}, this.#headers, fileHeaders, exchange.headers),
+        headers: Object.assign({}, this.#headers, fileHeaders, ledgerHeaders, exchange.headers),
         agent: exchange.unrepeatable ? this.#fresh : this.#pooled,
         ...this.#target,
       });

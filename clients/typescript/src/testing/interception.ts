@@ -5,7 +5,7 @@ import { ActaError } from "../errors.js";
 import { PrivateTransport } from "../private-server/transport.js";
 import { describeUrl } from "../private-server/url.js";
 import { writers } from "../transaction/writer.js";
-import { type Channel, Transport } from "../transport.js";
+import { type Channel, LEDGER_HEADER, Transport } from "../transport.js";
 import { isSameServer, ledgerAt, running, type TestLedger } from "./ledger.js";
 import { writerFor } from "./staging.js";
 import { recordInTest } from "./steps.js";
@@ -68,8 +68,11 @@ async function withTestLedger(ledger: TestLedger, send: Send, ...[request, ...re
   if (ledger.hasPending) await ledger.deliver();
   const { path, body } = request;
   const translated = { ...request, path: journal.withLedgerIds(path), body: body && journal.withLedgerIds(body) };
-  const response = await send(translated, ...rest);
-  if (!("text" in response) || response.text === undefined) return response;
+  // An application's client may outlive the test, and find the next test's ledger at the same address.
+  const response = await send({ ...translated, ledger: undefined }, ...rest);
+  if (!("text" in response)) return response;
+  response.headers[LEDGER_HEADER] = undefined;
+  if (response.text === undefined) return response;
   await ledger.settled();
   return { ...response, text: journal.withStandIns(response.text) };
 }

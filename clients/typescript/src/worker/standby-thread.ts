@@ -23,12 +23,14 @@ const { queue, robot, lease, ticks, tickMs, blame } = workerData as StandbySetUp
 const logger = { warn: (message: string) => void writeSync(2, `acta: ${message}\n`) };
 const jobs = new StandbyJobs();
 let current: Link | undefined;
+let ledger: string | undefined;
 let dueMs = 0;
 
 parentPort?.on("message", (message: Change | CalledJob[] | Move | Exit) => {
   if (Array.isArray(message)) return message.forEach((job) => jobs.update(job));
   if ("address" in message) return moveTo(message.address);
   if ("done" in message) return void reportExit(message);
+  ({ ledger } = message);
   for (const [id, fence] of message.removed) jobs.remove(id, fence);
   for (const job of message.added) jobs.add(job);
 });
@@ -42,6 +44,7 @@ function moveTo(address: Address | undefined): void {
 
 function link(): Link {
   if (!current) throw new UnavailableError("the private server is not running");
+  current.http.ledger = ledger;
   return current;
 }
 

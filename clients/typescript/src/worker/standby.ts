@@ -1,10 +1,11 @@
 // A thread that renews a worker's leases while a handler blocks its event loop, and settles the jobs if that lasts.
 
 import type { Worker as Thread } from "node:worker_threads";
+import type { Http } from "../http.js";
 import type { Logger } from "../logger.js";
 import { messageOf } from "../thrown.js";
 import { clearInterval, setInterval } from "../timers.js";
-import type { Address, Channel } from "../transport.js";
+import type { Address } from "../transport.js";
 import type { Attempt } from "./attempt.js";
 import { type Blame, blame, noteProgress, sharedInteger } from "./blocks.js";
 import type { Call } from "./call.js";
@@ -29,6 +30,8 @@ export interface StandbySetUp {
 export interface Change {
   removed: [id: string, fence: number][];
   added: HeldJob[];
+  /** The id of their ledger. */
+  ledger: string | undefined;
 }
 
 /** Where the server is. The thread never starts a private server, so it has no address while that is not running. */
@@ -51,17 +54,17 @@ export class Standby {
   readonly #setUp: StandbySetUp;
   readonly #logger: Logger;
   readonly #worker: string;
-  readonly #channel: Channel;
+  readonly #http: Http;
   #unfollow: (() => void) | undefined;
   #closed: Promise<void> | undefined;
   #removed: Change["removed"] = [];
   #started: { thread: Thread | undefined; ticker: NodeJS.Timeout } | undefined;
 
-  constructor({ queue, robot, logger, worker }: Link, channel: Channel, lease: string | undefined) {
+  constructor({ queue, robot, logger, worker, http }: Link, lease: string | undefined) {
     this.#setUp = { queue, robot, lease, ticks: sharedInteger(), tickMs: TICK_MS, blame };
     this.#logger = logger;
     this.#worker = worker.id;
-    this.#channel = channel;
+    this.#http = http;
   }
 
   /** Resolves once the thread runs, or has failed. It precedes the first claim, so that no job's time is spent on it. */
@@ -69,7 +72,7 @@ export class Standby {
     const thread = this.#startThread();
     this.#started = { thread, ticker: setInterval(() => this.#tick(), TICK_MS).unref() };
     if (!thread) return;
-    this.#unfollow = this.#channel.followAddress((address) => thread.postMessage({ address } satisfies Move));
+    this.#unfollow = this.#http.channel.followAddress((address) => thread.postMessage({ address } satisfies Move));
     thread.ref();
     await new Promise((resolve) => thread.once("message", resolve).once("exit", resolve));
     thread.unref();
@@ -121,7 +124,7 @@ export class Standby {
   }
 
   #post(added: HeldJob[]): void {
-    this.#started?.thread?.postMessage({ removed: this.#removed, added } satisfies Change);
+    this.#started?.thread?.postMessage({ removed: this.#removed, added, ledger: this.#http.ledger } satisfies Change);
     this.#removed = [];
   }
 

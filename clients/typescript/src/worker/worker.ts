@@ -252,7 +252,7 @@ export class Worker {
 
     const concurrency = this.#concurrency;
     const link = Link.open(this.#http, this.queue, this.#robot, { graceMs: this.#graceMs });
-    const standby = new Standby(link, this.#http.channel, this.#lease);
+    const standby = new Standby(link, this.#lease);
     const queueWorkers = new QueueWorkers(link, { ...this.parts(), concurrency, standby });
     const intake = new Intake(queueWorkers, idleMs, this.#http.timeoutMs, waitForLimits);
     const pool = new Pool(queueWorkers, intake, {

@@ -138,7 +138,8 @@ export class Child {
       timers.push(startTimer(NOTICE_MS, () => this.kill()));
     };
     [this.#call, this.#calledAtMs, this.#frozenMs] = [call, performance.now(), 0];
-    const report = await this.#ask({ kind: "start", queue: queueWorker.link.queue, items, nowMs: first.nowMs() });
+    const { queue, http } = queueWorker.link;
+    const report = await this.#ask({ kind: "start", queue, items, nowMs: first.nowMs(), ledger: http.ledger });
     this.#call = call.onStop = call.onJobStop = undefined;
     for (const cancel of timers) cancel?.();
     return report;

@@ -48,8 +48,9 @@ export class Host {
 
   readonly isInJob = (): boolean => origin.getStore() !== undefined;
 
-  #start({ queue, items, nowMs }: Start): void {
-    const { handlers, lease } = this.parts;
+  #start({ queue, items, nowMs, ledger }: Start): void {
+    const { handlers, lease, http } = this.parts;
+    http.ledger = ledger;
     const link = this.#link.forQueue(queue);
     const attempts = items.map((raw) => new Attempt(raw, performance.now(), (claimedAtMs) => nowMs - claimedAtMs));
     const call = new Call({ link, leases: new Leases(link, lease) }, handlers.find(queue, items[0]?.name), attempts);

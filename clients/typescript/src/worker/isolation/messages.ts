@@ -34,6 +34,8 @@ export interface Start {
   items: Wire<"ClaimedItem">[];
   /** The server's time. */
   nowMs: number;
+  /** The id of the jobs' ledger. */
+  ledger: string | undefined;
 }
 
 export interface Stop {
