@@ -7,6 +7,7 @@ import { VERSION } from "../version.js";
 import { type Binary, findBinary } from "./binary.js";
 import { type Ended, Launched, type LaunchOptions, type StartFailure } from "./launcher.js";
 import { type Lender, lenders } from "./loan.js";
+import { MARK, MARK_VARIABLE } from "./mark.js";
 import { connectAsPg, type Connecting } from "./tls.js";
 import { isPostgresUrl, keyOf } from "./url.js";
 
@@ -78,8 +79,9 @@ export class PrivateServer {
     if (this.#lender) return this.#lender.start();
     const binary = findBinary();
     const { env, ...ledger }: Connecting = isPostgresUrl(this.#url) ? connectAsPg(this.#url) : { url: this.#url };
-    const input = JSON.stringify({ ...ledger, folder: this.#folder, release: VERSION });
-    const child = new Launched(binary, ["private-server"], { env, input, ...PrivateServer.#listen(new WeakRef(this)) });
+    const input = JSON.stringify({ ...ledger, folder: this.#folder, release: VERSION, mark: MARK });
+    const options = { env: { ...env, [MARK_VARIABLE]: undefined }, input, ...PrivateServer.#listen(new WeakRef(this)) };
+    const child = new Launched(binary, ["private-server"], options);
     registry.unused.unregister(this);
     registry.unused.register(this, child, this);
     const started = await child.started;

@@ -8,6 +8,8 @@ import type { Http } from "../http.js";
 import type { WithPayload } from "../items.js";
 import { type Hooks, hooksOf, type Middleware } from "../middleware.js";
 import { checkFlag, checkInteger, checkLabel, qualify } from "../names.js";
+import { markPrograms } from "../private-server/mark.js";
+import { PrivateTransport } from "../private-server/transport.js";
 import { program } from "../program.js";
 import { type Declaration, declareSchedule, type ScheduleOptions } from "../schedules.js";
 import type { Fixed } from "../schema.js";
@@ -250,6 +252,7 @@ export class Worker {
     }
     if (signal?.aborted) return undefined;
 
+    if (this.#http.channel instanceof PrivateTransport) markPrograms();
     const concurrency = this.#concurrency;
     const link = Link.open(this.#http, this.queue, this.#robot, { graceMs: this.#graceMs });
     const standby = new Standby(link, this.#lease);
