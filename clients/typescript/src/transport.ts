@@ -4,7 +4,7 @@ import http from "node:http";
 import https from "node:https";
 import { isIP, type Socket } from "node:net";
 import { urlToHttpOptions } from "node:url";
-import { onAbort, type Signal } from "./bounds.js";
+import { onAbort, pause, type Signal } from "./bounds.js";
 import { ActaError, UnavailableError, ValidationError } from "./errors.js";
 import { LocalSecret } from "./local-secret.js";
 import type { Logger } from "./logger.js";
@@ -54,6 +54,7 @@ export const TRY_MS = 30_000;
 /** Longer than the server's own limit, so that a large batch is not sent again while it is being written. */
 export const MAX_TRY_MS = 130_000;
 const BYTES_PER_MS = 100;
+const WITHDRAWAL_MS = 250;
 const CONNECT_MS = 5000;
 // The server drops a connection after 75 s without a request.
 const IDLE_MS = 55_000;
@@ -171,9 +172,9 @@ export class Transport implements Channel {
     return this.#local ? this.#tryWithSecret(this.#local, ...all) : this.#try(undefined, ...all);
   }
 
-  /** A connection that was made just as the server started has no secret. A 401 has changed nothing. */
+  /** A connection that was made just as the server started or stopped has no secret. A 401 has changed nothing. */
   async #tryWithSecret(local: LocalSecret, ...all: Parameters<Channel["exchange"]>): ReturnType<Channel["exchange"]> {
-    for (;;) {
+    for (let hasPaused = false; ;) {
       let used: { socket: Socket; secret: string | undefined } | undefined;
       const result = await this.#try(
         async (socket) => (used = { socket, secret: await local.of(socket) }).secret,
@@ -182,7 +183,11 @@ export class Transport implements Channel {
       if (!("status" in result) || result.status !== 401 || !used) return result;
       used.socket.destroy();
       const found = await local.find();
-      if (!found || found.secret === used.secret) return result;
+      if (found && found.secret !== used.secret) continue;
+      if (found || hasPaused || !local.latest()) return result;
+      // A server withdraws its secret a moment before it stops listening.
+      await pause(WITHDRAWAL_MS, all[1]);
+      hasPaused = true;
     }
   }
 
@@ -194,12 +199,12 @@ export class Transport implements Channel {
       signal.throwIfAborted();
       const { upload, receive, heldMs = 0 } = exchange;
       const fileHeaders = upload && { "content-type": BYTES, "content-length": upload.size };
-      const ledgerHeaders = exchange.ledger && { [LEDGER_HEADER]: exchange.ledger };
+      const headers = exchange.ledger ? { [LEDGER_HEADER]: exchange.ledger } : {};
       // V8 is slow with objects that begin with a spread and then get more members.
       const request = this.#module.request({
         method: exchange.method,
         path: this.#prefix + exchange.path,
-        headers: Object.assign({}, this.#headers, fileHeaders, ledgerHeaders, exchange.headers),
+        headers: Object.assign(headers, this.#headers, fileHeaders, exchange.headers),
         agent: exchange.unrepeatable ? this.#fresh : this.#pooled,
         ...this.#target,
       });

@@ -1,6 +1,7 @@
 // A client without a token finds the secret of its user's server, and gives it to nobody else.
 
 import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import dns from "node:dns";
 import { once } from "node:events";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -11,6 +12,7 @@ import { served } from "./served.mjs";
 import { eventually, fixture, node, test } from "./support.mjs";
 
 const full = true;
+const RESPONSES = "http.client.response.finish";
 
 /** Plays another user's listener, and records each request's `Authorization`. */
 async function takePort(context, port) {
@@ -28,9 +30,12 @@ test("requests, files and actions need no token", async (context) => {
   const server = await served(context);
   assert.equal((await fetch(`${server.url}/schedules`)).status, 401);
   const { client, queue, drain } = fixture(server);
-  const [job, cancelled] = await queue.enqueueMany([{ attachments: [{ name: "a.txt", data: "file" }] }, {}]);
+  const [job, cancelled] = await queue.enqueueMany([
+    { attachments: [{ name: "a.txt", data: Buffer.from("file") }] },
+    {},
+  ]);
   await client.cancel(cancelled);
-  await drain(async ({ attachments }) => text(await attachments.stream("a.txt")));
+  await drain(async ({ attachments }) => text(attachments.stream("a.txt")));
   assert.equal(await client.result(job), "file");
   await assert.rejects(fixture(server, { token: "wrong" }).queue.enqueue(), { status: 401 });
 });
@@ -66,6 +71,22 @@ test("a connection without the secret is replaced, and a lasting refusal says wh
   await client.http.call({ method: "GET", path: "/healthz", answersInText: true }, {});
   for (const file of files) writeFileSync(file, secret);
   await client.cancel(await queue.enqueue());
+});
+
+test("a request that meets a server without its secret, as it stops, waits for the next", async (context) => {
+  const server = await served(context);
+  const { client, queue } = fixture(server);
+  await queue.enqueue();
+  client.close();
+  await new Promise(setImmediate);
+  for (const sign of server.signs) rmSync(sign);
+  // The server stops at the moment at which its refusal arrives.
+  const stop = () => server.stop().then(server.start);
+  const restarted = new Promise((resolve) => {
+    const onResponse = () => (unsubscribe(RESPONSES, onResponse), resolve(stop()));
+    subscribe(RESPONSES, onResponse);
+  });
+  await Promise.all([queue.enqueue(), restarted]);
 });
 
 for (const signal of ["SIGKILL", "SIGTERM"]) {
