@@ -15,6 +15,7 @@ import { guard, type Logger } from "./logger.js";
 import { KEY_OPTIONS, type KeyOptions, withJobId } from "./lookup.js";
 import { type Hooks, hooksOf, type Middleware } from "./middleware.js";
 import { checkFlag, jobPath, keyHeader } from "./names.js";
+import { Announcer } from "./private-server/announcer.js";
 import { PrivateTransport } from "./private-server/transport.js";
 import { isDatabaseUrl } from "./private-server/url.js";
 import { Producer } from "./producer.js";
@@ -22,7 +23,9 @@ import { Queue } from "./queue.js";
 import { deleteSchedule, putSchedule, type Schedule, type ScheduleOptions, toSchedule } from "./schedules.js";
 import type { Fixed } from "./schema.js";
 import { type Duration, limitMs } from "./time.js";
-import { checkTable } from "./transaction/outbox.js";
+import { checkTable, USUAL_TABLE } from "./transaction/outbox.js";
+import { checkRelay, refuseSharedRelay } from "./transaction/relay.js";
+import { writers } from "./transaction/writer.js";
 import { MAX_TRY_MS, Transport } from "./transport.js";
 import { Watch } from "./watch.js";
 import type { Wire } from "./wire.js";
@@ -68,6 +71,15 @@ export interface ClientOptions {
    */
   outbox?: string | undefined;
   /**
+   * What relays the outbox if `url` is a database; by default `ACTA_RELAY`.
+   *
+   * With the URL of the outbox's database (`postgres://…`, `mysql://…` or `sqlite:FILE`), this client's workers do.
+   * `"elsewhere"` says that `orchestrator serve --outbox` or `orchestrator outbox relay` does.
+   *
+   * Without it, an outbox in a SQLite file is relayed all the same, and an enqueue into any other outbox is refused.
+   */
+  relay?: string | undefined;
+  /**
    * Whether an enqueue with a `connection` notifies a PostgreSQL ledger's workers at the commit.
    *
    * Without it, they find the job at their next poll. It is off by default, because transactions that notify commit one
@@ -101,6 +113,8 @@ export interface ActionOptions extends CallOptions {
   reason?: string | undefined;
 }
 
+const OPTIONS = ["url", "token", "ca", "timeout", "outbox", "relay", "wake", "logger", "middleware", "encrypt"];
+
 type Of<Input, Result = unknown> = JobDefinition<Input, Result, unknown>;
 
 /**
@@ -114,20 +128,29 @@ export class Client {
   readonly #hooks: Hooks;
 
   constructor(options: ClientOptions = {}) {
-    refuseUnknown(options, ["url", "token", "ca", "timeout", "outbox", "wake", "logger", "middleware", "encrypt"]);
+    refuseUnknown(options, OPTIONS);
     if (process.env.ACTA_TEST_LEDGERS) joinTest();
-    const { url = defaultUrl(), token = process.env.ACTA_TOKEN ?? "" } = options;
+    const {
+      url = defaultUrl(),
+      token = process.env.ACTA_TOKEN ?? "",
+      relay = process.env.ACTA_RELAY || undefined,
+    } = options;
     const { ca, timeout = "30s", outbox, wake = false, encrypt = true, logger } = options;
     const pems = ca === undefined ? ca : [ca].flat().map((pem) => Buffer.from(pem).toString());
     const guarded = guard(logger);
-    const channel = isDatabaseUrl(String(url))
-      ? new PrivateTransport(String(url), guarded)
+    const table = outbox === undefined ? outbox : checkTable(outbox);
+    const source = checkRelay(relay);
+    const isPrivate = isDatabaseUrl(String(url));
+    // A test gives the application its server's URL, and the kit delivers the jobs.
+    if (source && !isPrivate && !writers.ofTest?.(String(url))) refuseSharedRelay();
+    const channel = isPrivate
+      ? new PrivateTransport(String(url), guarded, source ? [{ source, table: table ?? USUAL_TABLE }] : [])
       : new Transport({ url: String(url), token, ca: pems }, guarded);
     this.#hooks = hooksOf("the client's middleware", options.middleware);
     const cipher = chooseCipher(this.#hooks.cipher, checkFlag("encrypt", encrypt));
-    const table = outbox === undefined ? outbox : checkTable(outbox);
     this.#http = new Http(channel, limitMs("timeout", timeout), guarded, cipher, table);
-    this.#producer = new Producer(this.#http, checkFlag("wake", wake), this.#hooks.enqueue);
+    const announcer = channel instanceof PrivateTransport && !relay ? new Announcer(this.#http, channel) : undefined;
+    this.#producer = new Producer(this.#http, checkFlag("wake", wake), this.#hooks.enqueue, announcer);
   }
 
   /**

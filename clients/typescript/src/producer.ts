@@ -2,7 +2,7 @@
 
 import { uploadInputs } from "./attachments/upload.js";
 import { type Batch, prepare, type Target } from "./batch.js";
-import { bounded, CALL_OPTIONS, checkSignal } from "./bounds.js";
+import { bounded, CALL_OPTIONS, CallSignal, checkSignal, onAbort } from "./bounds.js";
 import { writeThrough, writeThroughAtOnce } from "./enqueue-hooks.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { ActaError, explainOlderServer, refuseUnknown, ValidationError } from "./errors.js";
@@ -10,6 +10,7 @@ import { batchTryMs, type Http, type Request } from "./http.js";
 import { type CheckedItem, formatItems, hasMark, JOB_OPTIONS, type NamedItem } from "./items.js";
 import type { Hooks } from "./middleware.js";
 import { checkFlag, keyHeader, newEnqueueKey } from "./names.js";
+import type { Announcer } from "./private-server/announcer.js";
 import { isPostgresUrl } from "./private-server/url.js";
 import { program } from "./program.js";
 import type { Post } from "./sharing/caller.js";
@@ -37,6 +38,8 @@ export class Producer {
     private readonly http: Http,
     private readonly wake: boolean,
     private readonly hooks: Hooks["enqueue"],
+    /** Set if the client has a private server, and lacks the option `relay`. */
+    private readonly announcer: Announcer | undefined,
   ) {}
 
   one(target: Target, payload: unknown, options: Options & NamedItem): Promise<Added | Staged> {
@@ -66,8 +69,20 @@ export class Producer {
     }
     const connection = (options as Options | null)?.connection;
     const database = connection === undefined ? undefined : adapt(connection);
-    if (database?.maybeSynchronous) return this.#stageAtOnce(database, queue, makeBatch(), options);
+    const results = database?.maybeSynchronous
+      ? this.#stageAtOnce(database, queue, makeBatch(), options)
+      : this.#write(database, queue, makeBatch, options);
+    // The rows are written by then, so the call's timeout must not end this wait.
+    const announcer = database && this.announcer;
+    return announcer ? results.then((staged) => announcer.settled.then(() => staged)) : results;
+  }
 
+  #write(
+    database: Database | undefined,
+    queue: string,
+    makeBatch: () => Batch,
+    options: Options,
+  ): Promise<(Added | Staged)[]> {
     return bounded(options, this.http.timeoutMs, async (scope) => {
       const batch = makeBatch();
       const wake = checkFlag("wake", options.wake ?? this.wake);
@@ -79,9 +94,10 @@ export class Producer {
         if (!database)
           return this.#lines.add(queue, items, options.idempotencyKey, scope, (...all) => this.#post(queue, ...all));
         const enqueue = { queue, items, outbox: this.http.outbox, wake };
-        if (database.dialect !== "postgres") return writerOf(this.http).toOutbox(database, enqueue);
+        const writer = writerOf(this.http, this.announcer);
+        if (database.dialect !== "postgres") return writer.toOutbox(database, enqueue, scope.signal);
         const createLedger = isPostgresUrl(this.http.channel.url()) ? () => this.http.send(OPEN, scope) : undefined;
-        return writerOf(this.http).toPostgres(database, { createLedger, ...enqueue }, scope.signal);
+        return writer.toPostgres(database, { createLedger, ...enqueue }, scope.signal);
       });
     });
   }
@@ -94,8 +110,13 @@ export class Producer {
     return writeThroughAtOnce(this.hooks, batch, (items) => {
       adaptToTransaction(items, options);
       const enqueue = { queue, items, outbox: this.http.outbox, wake: false };
-      const staged = items.length === 0 ? [] : writerOf(this.http).toOutbox(database, enqueue);
-      return Array.isArray(staged) ? Promise.resolve(staged) : bounded(options, this.http.timeoutMs, () => staged);
+      const ended = new CallSignal();
+      const staged = items.length === 0 ? [] : writerOf(this.http, this.announcer).toOutbox(database, enqueue, ended);
+      if (Array.isArray(staged)) return Promise.resolve(staged);
+      return bounded(options, this.http.timeoutMs, ({ signal }) => {
+        onAbort(signal, () => ended.abort(signal.reason));
+        return staged;
+      });
     });
   }
 

@@ -25,6 +25,7 @@ const TIMEOUT_MS = 60_000;
 
 delete process.env.ACTA_URL;
 delete process.env.ACTA_TOKEN;
+delete process.env.ACTA_RELAY;
 
 export async function execute(command, ...rest) {
   return promisify(execFile)(tool(command), ...rest);

@@ -1,4 +1,5 @@
-// The process's private server for one ledger. All clients of that ledger share it, and it replaces a child that dies.
+// The process's private server for one ledger. All clients with that ledger and the same `relay` share it, and it
+// replaces a child that dies.
 
 import { shared } from "../copies.js";
 import type { Logger } from "../logger.js";
@@ -10,6 +11,12 @@ import { type Lender, lenders } from "./loan.js";
 import { MARK, MARK_VARIABLE } from "./mark.js";
 import { connectAsPg, type Connecting } from "./tls.js";
 import { isPostgresUrl, keyOf } from "./url.js";
+
+/** An outbox that the server relays while it has a worker. */
+export interface Outbox {
+  source: string;
+  table: string;
+}
 
 interface Registry {
   /** Only clients keep a server in memory. */
@@ -30,25 +37,29 @@ export class PrivateServer {
   readonly listeners = new Set<(address: Address | undefined) => void>();
   readonly #url: string;
   readonly #folder: string;
+  readonly #outboxes: Outbox[];
   /** That of the client which has used it last. */
   #logger: Logger | undefined;
   readonly #lender: Lender | undefined;
   #address: Address | undefined;
   #starting: Promise<StartFailure | undefined> | undefined;
 
-  static of(url: string): PrivateServer {
+  static of(url: string, outboxes: Outbox[]): PrivateServer {
     const folder = process.cwd();
-    const key = keyOf(url, folder);
+    const key = [keyOf(url, folder), ...outboxes.map(({ source, table }) => `${keyOf(source, folder)} ${table}`)].join(
+      "\n",
+    );
     const known = registry.servers.get(key)?.deref();
     if (known) return known;
     for (const [each, server] of registry.servers) if (!server.deref()) registry.servers.delete(each);
-    const server = new PrivateServer(url, folder);
+    const server = new PrivateServer(url, folder, outboxes);
     registry.servers.set(key, new WeakRef(server));
     return server;
   }
 
-  private constructor(url: string, folder: string) {
+  private constructor(url: string, folder: string, outboxes: Outbox[]) {
     this.#url = url;
+    this.#outboxes = outboxes;
     this.#folder = folder;
     this.#lender = lenders.get(this.key());
     this.#lender?.follow((address) => this.#moveTo(address));
@@ -79,7 +90,13 @@ export class PrivateServer {
     if (this.#lender) return this.#lender.start();
     const binary = findBinary();
     const { env, ...ledger }: Connecting = isPostgresUrl(this.#url) ? connectAsPg(this.#url) : { url: this.#url };
-    const input = JSON.stringify({ ...ledger, folder: this.#folder, release: VERSION, mark: MARK });
+    const input = JSON.stringify({
+      ...ledger,
+      folder: this.#folder,
+      release: VERSION,
+      mark: MARK,
+      outboxes: this.#outboxes,
+    });
     const options = { env: { ...env, [MARK_VARIABLE]: undefined }, input, ...PrivateServer.#listen(new WeakRef(this)) };
     const child = new Launched(binary, ["private-server"], options);
     registry.unused.unregister(this);

@@ -6,7 +6,7 @@ import type { Logger } from "../logger.js";
 import { startTimer } from "../time.js";
 import { type Address, type Channel, type NoResponse, PRIVATE_HOST, Transport, TRY_MS } from "../transport.js";
 import type { StartFailure } from "./launcher.js";
-import { PrivateServer } from "./server.js";
+import { type Outbox, PrivateServer } from "./server.js";
 
 const TOO_SLOW: StartFailure = { message: "the private server is still starting", isLasting: false };
 
@@ -18,10 +18,10 @@ export class PrivateTransport implements Channel {
   /** The way to the child that it has used last. */
   #current: { address: Address; transport: Transport } | undefined;
 
-  constructor(url: string, logger: Logger) {
+  constructor(url: string, logger: Logger, outboxes: Outbox[]) {
     this.#url = url;
     this.#logger = logger;
-    this.#server = PrivateServer.of(url);
+    this.#server = PrivateServer.of(url, outboxes);
   }
 
   url(): string {
@@ -30,6 +30,11 @@ export class PrivateTransport implements Channel {
 
   place(): string {
     return this.#server.key();
+  }
+
+  /** That of the private server, unless none is running. Each replacement has a new object. */
+  address(): Address | undefined {
+    return this.#server.address();
   }
 
   followAddress(listener: (address: Address | undefined) => void): () => void {

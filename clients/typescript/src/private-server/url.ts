@@ -20,5 +20,5 @@ export function describeUrl(url: string): string {
 
 /** Names a ledger in every process. A file's path may be relative. */
 export function keyOf(url: string, folder: string): string {
-  return isFileUrl(url) ? `${url} ${folder}` : url;
+  return /^(sqlite|file)/.test(url) ? `${url} ${folder}` : url;
 }

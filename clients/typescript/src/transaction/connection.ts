@@ -8,7 +8,10 @@ export type Dialect = "postgres" | "mysql" | "sqlite";
 /** Any driver. Placeholders are `$1`, `$2` on PostgreSQL, and `?` elsewhere. */
 export interface QueryFunction {
   dialect: Dialect;
-  /** Runs one statement in your transaction. On PostgreSQL it must return the rows as objects, or `{ rows }`. */
+  /**
+   * Runs one statement in your transaction. On PostgreSQL it must return the rows as objects, or `{ rows }`. On SQLite,
+   * returning those of a SELECT spares you the client's option `relay`.
+   */
   query(sql: string, parameters: (string | null)[]): unknown;
 }
 
@@ -43,6 +46,8 @@ export interface Database extends QueryFunction {
   identity?: object;
   /** The driver's own connection, if there is one. The test kit reads the database's address from it. */
   driver?: unknown;
+  /** Set if `query` returns no rows. */
+  select?: QueryFunction["query"] | undefined;
   /** Runs `work` in a nested transaction of the driver, if that would not notice the rollback of a plain SAVEPOINT. */
   nest?: Nest | undefined;
 }
@@ -102,19 +107,22 @@ function drizzleDialect(given: object): Dialect | undefined {
 }
 
 function adaptDrizzle(given: Record<string, unknown>, dialect: Dialect): Database {
-  const database = given as Record<"run" | "execute", (statement: object) => unknown>;
+  const database = given as Record<"run" | "all" | "execute", (statement: object) => unknown>;
   const session = (given.session ?? {}) as DrizzleSession;
   return {
     dialect,
     maybeSynchronous: dialect === "sqlite" && given.resultKind !== "async",
     driver: session.client,
     nest: nestOf(session),
-    query(sql, params) {
-      // All that Drizzle asks of a statement. Its own `sql` tag would have to be loaded from the application's copy.
-      const statement = { getSQL: () => statement, toQuery: () => ({ sql, params }) };
-      return dialect === "sqlite" ? database.run(statement) : database.execute(statement);
-    },
+    query: (...all) => database[dialect === "sqlite" ? "run" : "execute"](statementOf(...all)),
+    select: dialect === "sqlite" ? (...all) => database.all(statementOf(...all)) : undefined,
   };
+}
+
+/** All that Drizzle asks of a statement. Its own `sql` tag would have to be loaded from the application's copy. */
+function statementOf(sql: string, params: (string | null)[]): object {
+  const statement = { getSQL: () => statement, toQuery: () => ({ sql, params }) };
+  return statement;
 }
 
 /**

@@ -8,7 +8,7 @@ import { type Database, type Dialect, findCause } from "./connection.js";
 
 type Row = (string | null)[];
 
-const USUAL_TABLE = "acta_outbox";
+export const USUAL_TABLE = "acta_outbox";
 const TABLE = /^(?:[a-z_][a-z\d_]{0,47}\.)?[a-z_][a-z\d_]{0,47}$/;
 const COLUMNS = ["namespace", "name", "payload", "lane", "dedup_key", "options"];
 // The size of MySQL's `text`. Outside strict mode, it cuts a longer value without an error.

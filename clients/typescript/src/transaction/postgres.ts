@@ -54,6 +54,7 @@ export async function enqueueOnPostgres(
   database: Database,
   enqueue: Enqueue,
   signal: Signal,
+  refuseOutbox?: () => never,
 ): Promise<(Added | Staged)[]> {
   const { queue, items, outbox, wake } = enqueue;
   const { identity } = database;
@@ -62,7 +63,13 @@ export async function enqueueOnPostgres(
   let nowMs;
   let ledger = identity && withLedger.get(identity);
   if (outbox || !ledger || items.some(hasRelativeTime) || (!ledger.knowsTyped && items.some(hasMark))) {
-    const found = await probe(query, outbox, enqueue.createLedger);
+    let found = await probe(query, outbox, enqueue.createLedger);
+    if (found.usesOutbox && refuseOutbox) {
+      // This may be the database of a ledger that no request has created yet.
+      if (!outbox) await enqueue.createLedger?.();
+      found = await probe(query, outbox);
+      if (found.usesOutbox) refuseOutbox();
+    }
     nowMs = found.nowMs;
     if (found.usesOutbox) return stage(database, outbox, queue, items, nowMs);
     ledger = found;

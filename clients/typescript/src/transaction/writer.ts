@@ -1,24 +1,34 @@
-// Chooses how an enqueue or a step in a transaction is written. Only the test kit has another way than the usual one.
+// Chooses how an enqueue or a step in a transaction is written. The test kit has a way of its own.
 
 import type { Signal } from "../bounds.js";
 import type { Added, Staged } from "../enqueued.js";
 import type { Http } from "../http.js";
+import type { Announcer } from "../private-server/announcer.js";
 import type { Database } from "./connection.js";
 import { stage } from "./outbox.js";
 import { type Enqueue, enqueueOnPostgres } from "./postgres.js";
+import { refuseUnrelayed, stageAndAnnounce } from "./relay.js";
 import { type ClaimedStep, recordInLedger, type StepRecord } from "./step.js";
 
 /** @internal */
 export interface Writer {
   toPostgres(database: Database, enqueue: Enqueue, signal: Signal): Promise<(Added | Staged)[]>;
   /** For MySQL and SQLite. It returns a promise only if the driver does. */
-  toOutbox(database: Database, enqueue: Enqueue): Staged[] | Promise<Staged[]>;
+  toOutbox(database: Database, enqueue: Enqueue, signal: Signal): Staged[] | Promise<Staged[]>;
 }
 
 const USUAL: Writer = {
   toPostgres: enqueueOnPostgres,
   toOutbox: (database, { outbox, queue, items }) => stage(database, outbox, queue, items, Date.now()),
 };
+
+/** For a client that knows of no relay. */
+function unrelayed(announcer: Announcer): Writer {
+  return {
+    toPostgres: (...all) => enqueueOnPostgres(...all, () => refuseUnrelayed("postgres")),
+    toOutbox: (...all) => stageAndAnnounce(announcer, ...all),
+  };
+}
 
 /** @internal */
 export const writers: {
@@ -27,8 +37,8 @@ export const writers: {
 } = {};
 
 /** @internal */
-export function writerOf(http: Http): Writer {
-  return writers.ofTest?.(http.channel.url()) ?? USUAL;
+export function writerOf(http: Http, announcer: Announcer | undefined): Writer {
+  return writers.ofTest?.(http.channel.url()) ?? (announcer ? unrelayed(announcer) : USUAL);
 }
 
 /** @internal */

@@ -1,0 +1,49 @@
+// Tells a private server of the SQLite outboxes that a client writes to. It relays them, and records them for workers.
+
+import type { Http, Request } from "../http.js";
+import { untraced } from "../opentelemetry.js";
+import { messageOf } from "../thrown.js";
+import { startTimer } from "../time.js";
+import { performance } from "../timers.js";
+import type { PrivateTransport } from "./transport.js";
+
+// An outbox must work while the ledger is away, or is locked by the caller's own transaction.
+const WAIT_MS = 2000;
+const TIMEOUT_MS = 30_000;
+const PAUSE_AFTER_FAILURE_MS = 5000;
+
+export class Announcer {
+  /** Resolves once the announcements so far are answered, or have been given their time. It never rejects. */
+  settled: Promise<unknown> = Promise.resolve();
+  /** For each outbox that has been announced, whether that is due again. */
+  readonly #isDue = new Map<string, () => boolean>();
+
+  constructor(
+    private readonly http: Http,
+    private readonly channel: PrivateTransport,
+  ) {}
+
+  announce(path: string, table: string): void {
+    const body = JSON.stringify({ path, table });
+    if (this.#isDue.get(body)?.() === false) return;
+    this.#isDue.set(body, () => false);
+    const answered = this.#send(body, path);
+    const waited = new Promise<void>((resolve) => void answered.then(startTimer(WAIT_MS, resolve)).then(resolve));
+    this.settled = this.settled.then(() => waited);
+  }
+
+  async #send(body: string, path: string): Promise<void> {
+    const request: Request = { method: "POST", path: "/private/outbox", body, onOutage: () => undefined };
+    try {
+      await untraced(() => this.http.call(request, { timeout: TIMEOUT_MS }));
+      const told = this.channel.address();
+      this.#isDue.set(body, () => !told || this.channel.address() !== told);
+    } catch (error) {
+      const dueAtMs = performance.now() + PAUSE_AFTER_FAILURE_MS;
+      this.#isDue.set(body, () => performance.now() >= dueAtMs);
+      this.http.logger.warn(
+        `could not announce the outbox in ${path}; a later enqueue tries again: ${messageOf(error)}`,
+      );
+    }
+  }
+}

@@ -1,0 +1,98 @@
+// Makes sure that something relays what a client with a private server writes to an outbox.
+
+import { existsSync } from "node:fs";
+import type { Signal } from "../bounds.js";
+import type { Staged } from "../enqueued.js";
+import { ActaError, ValidationError } from "../errors.js";
+import type { Announcer } from "../private-server/announcer.js";
+import { isThenable } from "../schema.js";
+import type { Database, Dialect } from "./connection.js";
+import { stage, USUAL_TABLE } from "./outbox.js";
+import type { Enqueue } from "./postgres.js";
+
+const ELSEWHERE = "elsewhere";
+const SOURCE = /^(?:(?:postgres(?:ql)?|mysql|mariadb)(?:\+\w+)?:\/\/|sqlite(?:\+\w+)?:)./;
+const EXAMPLES = {
+  postgres: "postgres://USER@HOST/DATABASE",
+  mysql: "mysql://USER@HOST/DATABASE",
+  sqlite: "sqlite:FILE",
+};
+const FILE = "SELECT file FROM pragma_database_list WHERE name = ?";
+
+// Asking doubles the time of an enqueue. A connection's main file never changes, unlike an attached one.
+const mainFiles = new WeakMap<object, string>();
+
+/** Returns the URL, unless the option has none. No message quotes it, because it may hold a password. */
+export function checkRelay(relay: unknown): string | undefined {
+  if (relay === undefined || relay === ELSEWHERE) return undefined;
+  if (typeof relay === "string" && SOURCE.test(relay)) return relay;
+  throw new ValidationError(
+    "relay (or ACTA_RELAY) must be the URL of the database that has the outbox, " +
+      `which starts with postgres://, mysql:// or sqlite:, or else "${ELSEWHERE}"`,
+  );
+}
+
+export function refuseSharedRelay(): never {
+  throw new ValidationError(
+    "relay (or ACTA_RELAY) can name a database only if the client's url is a database too; " +
+      "remove it, and give that URL to `orchestrator serve --outbox`",
+  );
+}
+
+export function refuseUnrelayed(dialect: Dialect): never {
+  const why = dialect === "sqlite" ? ", because the connection does not tell its file" : "";
+  const advice = dialect === "sqlite" ? " A query function tells it by returning the rows of a SELECT." : "";
+  throw new ActaError(
+    `nothing would relay this job from the outbox to the ledger${why}. ` +
+      `Add relay: "${EXAMPLES[dialect]}" to the options of new Client(), also in the workers, or set ACTA_RELAY. ` +
+      `If \`orchestrator serve --outbox\` or \`orchestrator outbox relay\` does it, add relay: "${ELSEWHERE}".${advice}`,
+  );
+}
+
+/** For a client without the option `relay`. It returns a promise only if the driver does. */
+export function stageAndAnnounce(
+  announcer: Announcer,
+  database: Database,
+  { outbox, queue, items }: Enqueue,
+  signal: Signal,
+): Staged[] | Promise<Staged[]> {
+  if (database.dialect !== "sqlite") refuseUnrelayed(database.dialect);
+  const [table, schema = "main"] = (outbox ?? USUAL_TABLE).split(".").reverse() as [string, string?];
+  const driver = schema === "main" && typeof database.driver === "object" ? database.driver : null;
+  return andThen((driver && mainFiles.get(driver)) ?? fileOf(database, schema), (path) => {
+    if (!path) refuseUnrelayed("sqlite");
+    if (driver) mainFiles.set(driver, path);
+    // After a timeout the caller may have ended the transaction, and the statement would run outside it.
+    signal.throwIfAborted();
+    return andThen(stage(database, outbox, queue, items, Date.now()), (staged) => {
+      announcer.announce(path, table);
+      return staged;
+    });
+  });
+}
+
+/** A query function that only runs statements may throw at this one, or return no rows. */
+function fileOf(database: Database, schema: string): string | undefined | Promise<string | undefined> {
+  try {
+    const result = database.select ? database.select(FILE, [schema]) : database.query(FILE, [schema]);
+    return isThenable(result)
+      ? Promise.resolve(result)
+          .then(fileIn)
+          .catch(() => undefined)
+      : fileIn(result);
+  } catch {
+    return undefined;
+  }
+}
+
+/** A row is an object or an array. The file of a remote database is of no use. */
+function fileIn(result: unknown): string | undefined {
+  const rows: unknown = Array.isArray(result) ? result : (result as { rows?: unknown } | undefined)?.rows;
+  const [file] = Array.isArray(rows) ? Object.values(Object(rows[0]) as Record<string, unknown>) : [];
+  return typeof file === "string" && existsSync(file) ? file : undefined;
+}
+
+/** Goes on at once if it can, because a synchronous transaction ends when its function returns. */
+function andThen<T, U>(value: T | Promise<T>, next: (value: T) => U | Promise<U>): U | Promise<U> {
+  return value instanceof Promise ? value.then(next) : next(value);
+}
