@@ -30,7 +30,7 @@ async function withSqlite(context, { isInLedger = false } = {}) {
       `import Sqlite from "better-sqlite3";
       import { drizzle } from "drizzle-orm/better-sqlite3";
       const db = new Sqlite("${file}");
-      const query = (sql, values) => db.prepare(sql)[sql.startsWith("SELECT") ? "all" : "run"](values);
+      const query = (sql, values) => db.prepare(sql)[sql.startsWith("PRAGMA") ? "all" : "run"](values);
       ${source}`,
       variables,
     );

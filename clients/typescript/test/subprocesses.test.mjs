@@ -23,9 +23,7 @@ function isAlive(pid) {
   }
 }
 
-const TODO = "the server kills the child process, but not yet its program without the mark";
-
-for (const [ARGS, options] of Object.entries({ "": {}, isolated: { full: true, todo: TODO } })) {
+for (const [ARGS, options] of Object.entries({ "": {}, isolated: { full: true } })) {
   test(`the programs of a killed ${ARGS || "plain"} worker end, and bystanders live`, options, async (context) => {
     const pids = [];
     context.after(() => pids.filter(isAlive).forEach((pid) => process.kill(pid, "SIGKILL")));

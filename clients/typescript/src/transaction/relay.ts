@@ -17,7 +17,8 @@ const EXAMPLES = {
   mysql: "mysql://USER@HOST/DATABASE",
   sqlite: "sqlite:FILE",
 };
-const FILE = "SELECT file FROM pragma_database_list WHERE name = ?";
+// A SELECT would begin a read, and the insert would then fail at once if a relay had written in between.
+const FILES = "PRAGMA database_list";
 
 // Asking doubles the time of an enqueue. A connection's main file never changes, unlike an attached one.
 const mainFiles = new WeakMap<object, string>();
@@ -41,7 +42,7 @@ export function refuseSharedRelay(): never {
 
 export function refuseUnrelayed(dialect: Dialect): never {
   const why = dialect === "sqlite" ? ", because the connection does not tell its file" : "";
-  const advice = dialect === "sqlite" ? " A query function tells it by returning the rows of a SELECT." : "";
+  const advice = dialect === "sqlite" ? " A query function tells it by returning the rows of a PRAGMA." : "";
   throw new ActaError(
     `nothing would relay this job from the outbox to the ledger${why}. ` +
       `Add relay: "${EXAMPLES[dialect]}" to the options of new Client(), also in the workers, or set ACTA_RELAY. ` +
@@ -74,21 +75,22 @@ export function stageAndAnnounce(
 /** A query function that only runs statements may throw at this one, or return no rows. */
 function fileOf(database: Database, schema: string): string | undefined | Promise<string | undefined> {
   try {
-    const result = database.select ? database.select(FILE, [schema]) : database.query(FILE, [schema]);
+    const result = database.select ? database.select(FILES, []) : database.query(FILES, []);
     return isThenable(result)
       ? Promise.resolve(result)
-          .then(fileIn)
+          .then((rows) => fileIn(rows, schema))
           .catch(() => undefined)
-      : fileIn(result);
+      : fileIn(result, schema);
   } catch {
     return undefined;
   }
 }
 
 /** A row is an object or an array. The file of a remote database is of no use. */
-function fileIn(result: unknown): string | undefined {
+function fileIn(result: unknown, schema: string): string | undefined {
   const rows: unknown = Array.isArray(result) ? result : (result as { rows?: unknown } | undefined)?.rows;
-  const [file] = Array.isArray(rows) ? Object.values(Object(rows[0]) as Record<string, unknown>) : [];
+  const cells = Array.isArray(rows) ? rows.map((row) => Object.values(Object(row) as Record<string, unknown>)) : [];
+  const [, , file] = cells.find(([, name]) => name === schema) ?? [];
   return typeof file === "string" && existsSync(file) ? file : undefined;
 }
 
