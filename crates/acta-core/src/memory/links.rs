@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use super::{Common, Contents, MemoryQueue};
 use crate::interface::{RecordKind, Spawned};
 use crate::model::{ChildCounts, Gate, Job, LinkStatus, Queue, SPAWN_PREFIX};
-use crate::rules::links::{EndedWaiter, Links, MAX_HOPS, Peer};
+use crate::rules::links::{EndedWaiter, Links, MAX_HOPS, OpenFailure, Peer};
 use crate::value::{JobId, Json, Namespace, Result, State};
 
 /// What the rules need to know about a job.
@@ -16,6 +16,7 @@ struct Summary {
     state: State,
     has_key: bool,
     ended: Option<EndedWaiter>,
+    failure: Option<OpenFailure>,
     peer: Peer,
 }
 
@@ -28,7 +29,10 @@ impl Summary {
             queue_retention: queue.settings.retention,
         });
         let peer = Peer { parent: identity.awaiting_parent().cloned() };
-        Self { row: *row, state: job_state.state, has_key: job_state.reserves_key(), ended, peer }
+        let is_open = job_state.state == State::Failed && identity.handled(job_state).is_none();
+        let failure =
+            is_open.then(|| OpenFailure { name: identity.name.clone(), queue_retention: queue.settings.retention });
+        Self { row: *row, state: job_state.state, has_key: job_state.reserves_key(), ended, failure, peer }
     }
 }
 
@@ -106,7 +110,8 @@ impl MemoryQueue {
     /// Lets new jobs depend on a job that is not loaded.
     #[doc(hidden)]
     pub fn assume_exists(&mut self, id: JobId) {
-        let summary = Summary { row: 0, state: State::Ready, has_key: false, ended: None, peer: Peer::default() };
+        let summary =
+            Summary { row: 0, state: State::Ready, has_key: false, ended: None, failure: None, peer: Peer::default() };
         self.surroundings.jobs.insert(id, summary);
     }
 
@@ -177,6 +182,11 @@ impl MemoryQueue {
     fn unsuccessful_waiters(&mut self, id: &JobId) -> Vec<(JobId, Summary)> {
         let found = self.waiters(id).into_iter().filter_map(|id| self.summary(&id).map(|job| (id, job)));
         found.filter(|(_, job)| job.state != State::Succeeded).collect()
+    }
+
+    fn dependencies(&mut self, id: &JobId) -> Vec<(JobId, Summary)> {
+        let ids = self.related(id, |edges| &edges.dependencies);
+        ids.into_iter().filter_map(|id| self.summary(&id).map(|job| (id, job))).collect()
     }
 
     /// The jobs that the one in `row` waits for.
@@ -263,5 +273,29 @@ impl Links for MemoryQueue {
             needs.extend(awaits.then_some((row, None)));
         }
         Ok(needs)
+    }
+
+    fn open_failures(&mut self, rows: &[u64]) -> Result<Vec<(u64, OpenFailure)>> {
+        let mut failures = Vec::new();
+        for &row in rows {
+            let own = self.id_of(row)?;
+            // Each job, and whether it was reached as a dependency.
+            let mut reached = HashSet::from([(own.clone(), false)]);
+            for _ in 0..MAX_HOPS {
+                for (id, is_dependency) in std::mem::take(&mut reached) {
+                    let waiters = if is_dependency { Vec::new() } else { self.unsuccessful_waiters(&id) };
+                    let waiters = waiters.into_iter().map(|linked| (linked, false));
+                    for ((id, job), is_dependency) in
+                        waiters.chain(self.dependencies(&id).into_iter().map(|linked| (linked, true)))
+                    {
+                        if matches!(job.state, State::Failed | State::Cancelled) {
+                            failures.extend(job.failure.filter(|_| id != own).map(|failure| (row, failure)));
+                            reached.insert((id, is_dependency));
+                        }
+                    }
+                }
+            }
+        }
+        Ok(failures)
     }
 }

@@ -126,12 +126,17 @@ pub fn mark_handled(at: Timestamp, actor: Option<Label>, note: Option<String>) -
     Handled { at, actor, note }
 }
 
+impl Identity {
+    pub(crate) fn handled(&self, job: &crate::model::JobState) -> Option<&Handled> {
+        let is_current = |mark: &&Handled| job.state == State::Failed && job.finished_at <= Some(mark.at);
+        self.attributes().handled.as_deref().filter(is_current)
+    }
+}
+
 impl Job {
     /// The mark that a failure was handled. A mark from an earlier failure, which a manual edit can leave, is ignored.
     pub fn handled(&self) -> Option<&Handled> {
-        let is_current =
-            |mark: &&Handled| self.standing.state == State::Failed && self.standing.finished_at <= Some(mark.at);
-        self.identity.attributes().handled.as_deref().filter(is_current)
+        self.identity.handled(&self.standing)
     }
 
     /// Whether the job's import was cancelled, and nobody has asked for the job since. It then starts no new attempt.

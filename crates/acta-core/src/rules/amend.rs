@@ -131,7 +131,7 @@ impl<R: Rows> Rules<'_, R> {
 
     pub(super) fn cancel_unclaimed(&mut self, id: &JobId, by: &Amendments) -> Result<Operated> {
         let (_, job) = self.find(id)?;
-        if job.state.is_held() && !job.is_lapsed(self.now) {
+        if job.state.is_held() {
             return Err(refused(id, &job, "a robot is working on it"));
         }
         let operation = Operation {

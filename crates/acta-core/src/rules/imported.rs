@@ -18,7 +18,7 @@ impl<R: Rows> Rules<'_, R> {
             State::Succeeded => false,
             State::Failed => true,
             State::Cancelled => before.fence > 0 && !self.rows.detail(row)?.is_withdrawn(),
-            _ if before.state.is_held() && !before.is_lapsed(self.now) => true,
+            _ if before.state.is_held() => true,
             _ => before.fence > 0 && !self.rows.step_names(row)?.is_empty(),
         };
         if keeps_key {

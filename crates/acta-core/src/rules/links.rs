@@ -43,6 +43,15 @@ pub struct EndedWaiter {
     pub queue_retention: Option<Span>,
 }
 
+/// A job that has failed and is not marked as handled.
+#[derive(Clone, Debug)]
+pub struct OpenFailure {
+    /// The name of its definition.
+    pub name: Option<Name>,
+    /// The current retention of its queue.
+    pub queue_retention: Option<Span>,
+}
+
 /// An index of the links that jobs' attributes and steps describe, each with the status of the job that it leads to.
 ///
 /// A *notice* marks a job that [`Rules::recover`](crate::Rules::recover) must look at again. A store may report more
@@ -79,6 +88,9 @@ pub trait Links {
     /// waiters in turn. `None` stands for a waiter without a prune time, or for an unfinished job that the finished job
     /// waited for.
     fn needs(&mut self, rows: &[u64]) -> Result<Vec<(u64, Option<EndedWaiter>)>>;
+    /// The open failures whose retry would need these finished jobs: among their waiters that have ended without success,
+    /// and among the unsuccessful dependencies of those and of the jobs themselves, each in turn.
+    fn open_failures(&mut self, rows: &[u64]) -> Result<Vec<(u64, OpenFailure)>>;
     /// Whether [`Links::needs`] has anything for the job.
     fn is_needed(&mut self, row: u64) -> Result<bool> {
         Ok(!self.needs(&[row])?.is_empty())

@@ -167,7 +167,8 @@ impl<R: Rows> Rules<'_, R> {
         Ok(Operated { state: job_state.state, changed, cancel_requested: job_state.cancel_requested })
     }
 
-    /// Cancels an unclaimed job immediately. For a claimed job, asks its holder to stop, unless `force` is set.
+    /// Cancels an unclaimed job immediately. For a claimed job, asks its holder to stop, unless `force` is set. An expired
+    /// lease makes no difference, because its holder may be working through an outage.
     fn cancel(
         &mut self,
         id: &JobId,
@@ -179,7 +180,6 @@ impl<R: Rows> Rules<'_, R> {
         let event = match job_state.state {
             State::Blocked | State::Ready | State::Scheduled | State::Waiting => Event::Cancel,
             State::Claimed | State::Running if force => Event::ForceCancel,
-            State::Claimed | State::Running if job_state.is_lapsed(self.now) => Event::Cancel,
             State::Claimed | State::Running if job_state.cancel_requested => return Ok(()),
             State::Claimed | State::Running => Event::RequestCancel,
             State::Cancelled => return Ok(()),

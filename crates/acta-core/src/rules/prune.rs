@@ -6,7 +6,7 @@ use super::operate::refused;
 use super::{Rows, Rules};
 use crate::interface::Operated;
 use crate::model::{Identity, JobState, KeyRecord, MINUTES_KEPT, RETENTION, Span, WORKER_KEPT, first_minute};
-use crate::rules::links::EndedWaiter;
+use crate::rules::links::{EndedWaiter, OpenFailure};
 use crate::value::{JobId, Result, State, Timestamp};
 
 /// The maximum number of batches that one call reads while it finds only jobs whose retention was raised.
@@ -62,7 +62,7 @@ impl<R: Rows> Rules<'_, R> {
             for (row, job_state) in due {
                 let identity = self.rows.outline(row)?;
                 let mut prune_at = self.current_end(&job_state, &identity)?.max(needed.get(&row).copied());
-                if self.guides_next_successor(&job_state, &identity)? {
+                if self.guides_next_successor(&job_state, &identity)? || self.stays_open(&job_state, &identity)? {
                     prune_at = prune_at.max(job_state.finished_at.map(|ended| self.recheck_at(ended)));
                 }
                 if prune_at > Some(self.now) {
@@ -76,6 +76,20 @@ impl<R: Rows> Rules<'_, R> {
             }
         }
         Ok(ended)
+    }
+
+    /// Whether this is an open failure for which the user has set no retention.
+    fn stays_open(&mut self, job_state: &JobState, identity: &Identity) -> Result<bool> {
+        if job_state.state != State::Failed || identity.handled(job_state).is_some() {
+            return Ok(false);
+        }
+        let queue_retention = self.rows.queue().settings.retention.or(self.policy()?.retention);
+        self.has_no_retention(&OpenFailure { name: identity.name.clone(), queue_retention })
+    }
+
+    fn has_no_retention(&mut self, failure: &OpenFailure) -> Result<bool> {
+        let definition = failure.name.as_ref().map(|name| self.rows.definition(name)).transpose()?.flatten();
+        Ok(definition.and_then(|definition| definition.retention).or(failure.queue_retention).is_none())
     }
 
     /// Whether this finished job must be kept, because the next debounced job with its key needs it to find the lane of
@@ -96,7 +110,12 @@ impl<R: Rows> Rules<'_, R> {
         let mut until = BTreeMap::new();
         let Some(links) = self.rows.links().filter(|_| !jobs.is_empty()) else { return Ok(until) };
         let ends: BTreeMap<_, _> = jobs.iter().map(|(row, job)| (*row, job.finished_at.unwrap_or(self.now))).collect();
-        for (row, waiter) in links.needs(&ends.keys().copied().collect::<Vec<_>>())? {
+        let rows: Vec<_> = ends.keys().copied().collect();
+        let (mut needs, failures) = (links.needs(&rows)?, links.open_failures(&rows)?);
+        for (row, failure) in failures {
+            needs.extend(self.has_no_retention(&failure)?.then_some((row, None)));
+        }
+        for (row, waiter) in needs {
             let date = match waiter {
                 Some(waiter) => self.end_of_waiter(&waiter)?,
                 None => self.recheck_at(ends.get(&row).copied().unwrap_or(self.now)),

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use acta_core::internal::if_found;
-use acta_core::internal::links::{EndedWaiter, Links, MAX_LISTED_DEPENDENTS, Peer};
+use acta_core::internal::links::{EndedWaiter, Links, MAX_LISTED_DEPENDENTS, OpenFailure, Peer};
 use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
 use acta_core::{Error, JobId, Json, Label, Namespace, Result};
 use tokio_postgres::Row;
@@ -220,6 +220,10 @@ impl Links for PgRows<'_> {
     }
 
     fn needs(&mut self, _rows: &[u64]) -> Result<Vec<(u64, Option<EndedWaiter>)>> {
+        in_sql()
+    }
+
+    fn open_failures(&mut self, _rows: &[u64]) -> Result<Vec<(u64, OpenFailure)>> {
         in_sql()
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use acta_core::internal::links::{EndedWaiter, Links, MAX_HOPS, MAX_LISTED_DEPENDENTS, Peer};
+use acta_core::internal::links::{EndedWaiter, Links, MAX_HOPS, MAX_LISTED_DEPENDENTS, OpenFailure, Peer};
 use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
 use acta_core::{Attributes, JobId, Json, Name, Namespace, Result};
 use rusqlite::Row;
@@ -239,5 +239,15 @@ impl Links for SqlRows<'_, '_> {
             Ok((codec::number(row, 0)?, waiter))
         };
         self.linked(statement!("needs"), (serde_json::Value::from(rows).to_string(), MAX_HOPS.cast_signed()), read)
+    }
+
+    fn open_failures(&mut self, rows: &[u64]) -> Result<Vec<(u64, OpenFailure)>> {
+        let read = |row: &Row<'_>| {
+            let name = row.get::<_, Option<String>>(1)?.map(Name::trusted);
+            let queue_retention = row.get::<_, Option<String>>(2)?.and_then(|text| text.parse().ok());
+            Ok((codec::number(row, 0)?, OpenFailure { name, queue_retention }))
+        };
+        let rows = serde_json::Value::from(rows).to_string();
+        self.linked(statement!("linked_failures"), (rows, MAX_HOPS.cast_signed()), read)
     }
 }

@@ -101,7 +101,8 @@ const MAY_READ_A_QUEUE: &[&str] = &[
 
 /// Statements that sort what they have found: a bounded number of heads, the steps of one job, the workers of
 /// a queue, the links of one batch.
-const MAY_SORT: [&str; 7] = ["needs", "notify_linked", "search_key", "search_status", "heads", "steps", "workers"];
+const MAY_SORT: [&str; 8] =
+    ["linked_failures", "needs", "notify_linked", "search_key", "search_status", "heads", "steps", "workers"];
 
 /// Plan lines that do not scan a ledger table.
 const SMALL: [&str; 9] = [

@@ -102,6 +102,8 @@ fn a_queue_file_keeps_unknown_data_at_every_level_for_as_long_as_its_job() {
     );
 
     clock.advance_ms(400 * 86_400_000);
+    let settings = acta_core::QueueSettings { lease: None, retention: Some("30d".parse().unwrap()) };
+    block_on(store.define(acta_core::store::Define::Queue(queue(), settings))).unwrap();
     assert_eq!(block_on(store.prune(queue(), 10)).unwrap().0, 1);
     assert!(!std::fs::read_to_string(&path).unwrap().contains(failed));
     assert_eq!(later(&read(&path)).len(), 7);

@@ -91,6 +91,8 @@ pub async fn key_expires_with_the_tombstone(fixture: Fixture) {
     }
     fixture.pass(31 * DAY);
     for (key, state) in ends.into_iter().zip(states) {
+        // Without a retention, an open failure would stay.
+        fixture.configure(&format!("transactions/{key}"), r#"{"retention": "30d"}"#).await;
         let path = namespace(&format!("transactions/{key}"));
         assert_eq!(fixture.store.prune(path, 10).await, Ok((1, 0)));
         let enqueued = add(key).await;

@@ -203,6 +203,8 @@ macro_rules! conformance {
                 keys_have_their_own_retention,
                 relays_and_schedulers_keep_their_keys,
                 a_request_leaves_a_key_for_a_day,
+                an_open_failure_stays_unless_a_retention_is_set,
+                a_workflow_stays_with_its_open_failure,
             ],
             bounding: [
                 a_claim_stops_at_its_byte_budget,

@@ -37,11 +37,14 @@ pub async fn only_success_overrides_a_cancel_request(fixture: Fixture) {
         assert_eq!(next.identity.id, jobs[1], "the lane should advance after {outcome:?}");
         fixture.done(Q, &next).await;
     }
-    // A job with an expired lease is cancelled immediately.
+    // The holder of an expired lease may be working through an outage, so the job ends only once it is taken back.
     let id = fixture.add_one(Q, new_job()).await;
     let job = fixture.claim_for(Q, "r", 1).await;
     fixture.pass(2);
-    assert_eq!(fixture.act(Q, &id, CANCEL).await.unwrap().state, State::Cancelled);
+    let asked = fixture.act(Q, &id, CANCEL).await.unwrap();
+    assert_eq!((asked.state, asked.cancel_requested), (State::Claimed, true));
+    fixture.store.recover(namespace(Q)).await.unwrap();
+    assert_eq!(fixture.state(&id).await, State::Cancelled);
     assert!(fixture.settle(Q, &job, Outcome::Succeeded(None)).await.unwrap_err().is_lease_lost());
 }
 
@@ -373,6 +376,8 @@ pub async fn every_final_state_is_pruned_after_its_retention(fixture: Fixture) {
     fixture.pass(day);
     assert_eq!(prune().await, 1, "its definition's retention");
     fixture.pass(29 * day);
+    // Without a retention, the open failures would stay.
+    fixture.configure(Q, r#"{"retention": "30d"}"#).await;
     assert_eq!(fixture.store.prune(namespace(Q), 3).await.unwrap().0, 3, "in batches");
     assert_eq!(prune().await, 1);
     assert_eq!(ids(&fixture.all(Q).await.into_iter().map(|found| found.job).collect::<Vec<_>>()), jobs[5..]);

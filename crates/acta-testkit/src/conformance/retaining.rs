@@ -1,11 +1,14 @@
 //! Changes of retention.
 
 use acta_core::internal::{request_key, sha256};
-use acta_core::store::{Action, Define, Delivered, JobSpec};
+use acta_core::store::{Action, Amendment, Amendments, Define, Delivered, JobSpec, Outcome};
 use acta_core::{Definition, JobId, Name, QueueSettings, Span, State};
 
 use crate::fixture::{Fixture, json, namespace, new_job, with_key};
 use crate::spec;
+use crate::workflows::{after, plain, rejected};
+
+const DAY: i64 = 86_400;
 
 /// Sets the retention of the queue `q`, or of a definition.
 async fn retain(fixture: &Fixture, name: Option<&Name>, seconds: i64) {
@@ -128,4 +131,47 @@ pub async fn a_request_leaves_a_key_for_a_day(fixture: Fixture) {
         pruned_after(&fixture, 1).await;
         assert!(!is_taken(&fixture, key.as_str()).await, "{settings}");
     }
+}
+
+async fn handle(fixture: &Fixture, queue: &str, id: &JobId) {
+    let amendments = Amendments::new(namespace(queue), vec![(id.clone(), Amendment::Handle)]);
+    fixture.store.amend(amendments).await.unwrap().pop().unwrap().unwrap();
+}
+
+/// It goes within a day once it is handled, or once its queue or its definition has a retention that has passed.
+pub async fn an_open_failure_stays_unless_a_retention_is_set(fixture: Fixture) {
+    let (name, mut ids) = (Name::trusted("report"), Vec::new());
+    for name in [None, Some(name.clone()), None] {
+        ids.push(fixture.add_one("q", spec! { name, ..new_job() }).await);
+        fixture.run("q", &ids[ids.len() - 1], rejected()).await;
+    }
+    finish(&fixture, None).await;
+    assert_eq!((pruned_after(&fixture, 31 * DAY).await, pruned_after(&fixture, 400 * DAY).await), (1, 0));
+    handle(&fixture, "q", &ids[0]).await;
+    assert_eq!(pruned_after(&fixture, DAY).await, 1);
+    retain(&fixture, Some(&name), DAY).await;
+    assert_eq!(pruned_after(&fixture, DAY).await, 1);
+    assert_eq!(fixture.state(&ids[2]).await, State::Failed);
+    retain(&fixture, None, DAY).await;
+    assert_eq!(pruned_after(&fixture, DAY).await, 1);
+}
+
+/// A retry needs the jobs that the failure has cancelled, and the dependencies of them all.
+pub async fn a_workflow_stays_with_its_open_failure(fixture: Fixture) {
+    let [before, beside] = fixture.link("q", [plain(), plain()]).await;
+    let [failed] = fixture.link("other", [after(&[&before])]).await;
+    let [next] = fixture.link("q", [after(&[&failed, &beside])]).await;
+    let [last] = fixture.link("q", [after(&[&next])]).await;
+    for id in [&before, &beside] {
+        fixture.run("q", id, Outcome::Succeeded(None)).await;
+    }
+    fixture.run("other", &failed, rejected()).await;
+    assert_eq!(fixture.settled([&next, &last]).await, [State::Cancelled; 2]);
+    let prune_all = async |days| {
+        let here = pruned_after(&fixture, days * DAY).await;
+        here + fixture.store.prune(namespace("other"), 10).await.unwrap().0
+    };
+    assert_eq!([prune_all(31).await, prune_all(1).await, prune_all(400).await], [0; 3]);
+    handle(&fixture, "other", &failed).await;
+    assert_eq!(prune_all(1).await + prune_all(1).await, 5);
 }

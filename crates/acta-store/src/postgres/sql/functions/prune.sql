@@ -88,6 +88,38 @@ BEGIN
        AND EXISTS (SELECT FROM acta.keys k WHERE k.ns = ended.ns AND k.key = ended.dedup_key AND k.job = of_job);
 END $$;
 
+-- Whether the job is an open failure for which the user has set no retention (acta-core: Rules::stays_open).
+CREATE OR REPLACE FUNCTION acta._stays_open(of_job bigint) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT s.state = {FAILED}
+                   AND (SELECT d.handled_in FROM acta.details d WHERE d.job = s.job) IS NULL
+                   AND (SELECT n.retention_ms FROM acta.namespaces n WHERE n.ns = s.ns) IS NULL
+                   AND (SELECT n.retention_ms FROM acta.names n WHERE n.number = s.name) IS NULL
+            FROM acta.standing s WHERE s.job = of_job) IS TRUE;
+END $$;
+
+-- Whether the retry of such a failure would need the job (acta-core: Links::open_failures).
+CREATE OR REPLACE FUNCTION acta._is_linked_to_open_failure(of_job bigint) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        WITH RECURSIVE linked (job, hops, is_dependency) AS (
+            SELECT of_job, 0, false
+            UNION
+            SELECT n.job, w.hops + 1, n.is_dependency
+            FROM linked w, LATERAL (
+                SELECT l.job, false FROM acta.links l
+                WHERE l.source = w.job AND NOT w.is_dependency
+                  AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) > {SUCCEEDED}
+                UNION ALL
+                SELECT l.source, true FROM acta.links l
+                WHERE l.job = w.job AND NOT l.is_child AND l.status > {SUCCEEDED} AND l.status < {MISSING}
+            ) n (job, is_dependency)
+            WHERE w.hops < {MAX_HOPS})
+        SELECT FROM linked w WHERE w.hops > 0 AND acta._stays_open(w.job));
+END $$;
+
 -- Gives finished jobs, which the caller has locked, the current retention.
 CREATE OR REPLACE FUNCTION acta._redate(space acta.namespaces, of_jobs bigint[]) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -179,15 +211,18 @@ BEGIN
     END IF;
     FOR due IN
         SELECT s.ctid AS at, s.job, s.state + (s.flags & {BUSINESS}) AS counter, s.fence, s.finished_at, k.until,
-               s.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
+               s.state, s.flags & ({KEY_KEPT} | {KEY_WHILE_LIVE}) <> 0 AS has_key
         FROM acta.standing s, acta._kept_until(s.finished_at, s.state, s.name, success_ms, other_ms) k
         WHERE s.ns = space.ns AND s.prune_at BETWEEN since AND now_ms AND (is_alone OR s.job = ANY (free))
         ORDER BY s.prune_at, s.job LIMIT most FOR UPDATE OF s SKIP LOCKED
     LOOP
-        IF has_links OR due.fence = 0 THEN
+        IF has_links OR due.fence = 0 OR due.state = {FAILED} THEN
             due.until := greatest(due.until,
                                   CASE WHEN has_links THEN acta._needed_until(due.job, due.finished_at, now_ms) END,
-                                  CASE WHEN due.fence = 0 AND due.has_key AND acta._guides_next_successor(due.job)
+                                  CASE WHEN (due.fence = 0 AND due.has_key AND acta._guides_next_successor(due.job))
+                                         OR (due.state = {FAILED} AND space.retention_ms IS NULL
+                                             AND acta._stays_open(due.job))
+                                         OR (has_links AND acta._is_linked_to_open_failure(due.job))
                                        THEN acta._recheck_at(due.finished_at, now_ms) END);
         END IF;
         IF due.until > now_ms THEN

@@ -124,6 +124,22 @@ UNION ALL
 SELECT e.value, NULL, NULL, NULL, NULL FROM json_each(?1) e
 WHERE EXISTS (SELECT 1 FROM acta_links l INDEXED BY acta_links_open WHERE l.job = e.value AND l.status = 0)
 
+-- name: linked_failures
+WITH RECURSIVE linked (needed, job, hops, is_dependency) AS (
+    SELECT value, value, 0, 0 FROM json_each(?1)
+    UNION
+    SELECT w.needed, l.job, w.hops + 1, 0
+    FROM linked w CROSS JOIN acta_links l ON l.source = w.job CROSS JOIN acta_standing s ON s.job = l.job
+    WHERE NOT w.is_dependency AND w.hops < ?2 AND s.state > 6
+    UNION
+    SELECT w.needed, l.source, w.hops + 1, 1
+    FROM linked w CROSS JOIN acta_links l INDEXED BY acta_links_failed ON l.job = w.job
+    WHERE l.is_child = 0 AND l.status > 6 AND l.status < 9 AND w.hops < ?2)
+SELECT DISTINCT w.needed, (SELECT name FROM acta_names WHERE number = s.name),
+       (SELECT settings ->> 'retention' FROM acta_namespaces WHERE ns = s.ns)
+FROM linked w CROSS JOIN acta_standing s ON s.job = w.job
+WHERE w.job <> w.needed AND s.state = 7 AND (SELECT handled_in FROM acta_details d WHERE d.job = s.job) IS NULL
+
 -- name: awaited_jobs
 SELECT l.position, l.source_id, l.status, l.source,
        EXISTS (SELECT 1 FROM acta_links o WHERE o.source = l.source AND o.is_child = 0)

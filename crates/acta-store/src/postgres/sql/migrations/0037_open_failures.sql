@@ -1,0 +1,1 @@
+-- Only functions change: pruning keeps an open failure, and what its retry would need.
