@@ -54,7 +54,10 @@ pub fn open(address: &str, table: &TableName) -> Result<Arc<dyn Source>> {
         return Ok(Arc::new(PostgresOutbox::new(address, table)?));
     }
     #[cfg(feature = "mysql")]
-    if address.starts_with("mysql://") || address.starts_with("mariadb://") {
+    if address
+        .split_once("://")
+        .is_some_and(|(scheme, _)| matches!(scheme.split('+').next(), Some("mysql" | "mariadb")))
+    {
         return Ok(Arc::new(MysqlOutbox::new(address, table)?));
     }
     Err(Error::invalid("source", &crate::redacted(address), "is not postgres://…, mysql://… or sqlite:<file>"))

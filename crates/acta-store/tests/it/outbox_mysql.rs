@@ -197,7 +197,7 @@ async fn url_options_enable_tls() {
     for mode in ["VERIFY_CA", "verify_identity"] {
         id(&format!("?ssl-mode={mode}&ssl-ca={}", root.path().display())).await.unwrap();
     }
-    for options in ["?ssl-mode=REQUIRED&charset=utf8mb4", "?ssl-mode=PREFERRED"] {
+    for options in ["?ssl-mode=REQUIRED&charset=utf8mb4", "?ssl-mode=PREFERRED", ""] {
         id(options).await.unwrap();
     }
     assert!(id("?ssl-mode=VERIFY_IDENTITY").await.is_err());
@@ -207,7 +207,7 @@ async fn url_options_enable_tls() {
     );
     let unknown = id("?require_ssl=true").await.unwrap_err().to_string();
     assert!(unknown.contains("ertificate") && !unknown.contains("secret"), "{unknown}");
-    let plain = id("").await.unwrap_err().to_string();
+    let plain = id("?ssl-mode=DISABLED").await.unwrap_err().to_string();
     assert!(plain.contains("Access denied") && !plain.contains("secret"), "{plain}");
 }
 

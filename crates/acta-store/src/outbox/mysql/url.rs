@@ -30,6 +30,9 @@ pub(super) fn parse(text: &str) -> Result<(Opts, bool), String> {
     }
     let opts = Opts::from_url(&format!("mysql://{credentials}@{location}?{}", rest.join("&")))
         .map_err(|error| error.to_string())?;
+    // As for MySQL's own client, TLS is preferred unless the URL says otherwise or names a socket.
+    let says_nothing = root.is_none() && !query.contains("require_ssl=") && opts.ssl_opts().is_none();
+    let mode = mode.or_else(|| (says_nothing && opts.socket().is_none()).then(|| "PREFERRED".into()));
     let any_host = SslOpts::default().with_danger_skip_domain_validation(true);
     let tls = match mode.as_deref() {
         None => opts.ssl_opts().cloned().or_else(|| root.is_some().then_some(any_host)),
