@@ -23,9 +23,9 @@ const MAX_EXPRESSION_BYTES: usize = 1_024;
 #[non_exhaustive]
 pub enum Missed {
     /// Count them and go on.
-    #[default]
     Skip,
     /// Enqueue one job for all of them.
+    #[default]
     Once,
 }
 

@@ -30,9 +30,9 @@ async fn missed_and_overlapping_ticks_follow_their_policies() {
     use State::{Blocked, Ready};
     let hourly = || every("@hourly").unwrap();
     assert_eq!(run(hourly(), &[0, 3_599, 30]).await, (vec![Ready; 2], 0));
-    assert_eq!(run(hourly(), &[0, 3 * 3_600 + 90]).await, (vec![Ready], 3));
-    assert_eq!(run(hourly(), &[0, 3 * 3_600 + 30]).await, (vec![Ready; 2], 2));
-    assert_eq!(run(hourly().missed(Missed::Once), &[0, 3 * 3_600 + 90]).await, (vec![Ready; 2], 2));
+    assert_eq!(run(hourly().missed(Missed::Skip), &[0, 3 * 3_600 + 90]).await, (vec![Ready], 3));
+    assert_eq!(run(hourly().missed(Missed::Skip), &[0, 3 * 3_600 + 30]).await, (vec![Ready; 2], 2));
+    assert_eq!(run(hourly(), &[0, 3 * 3_600 + 90]).await, (vec![Ready; 2], 2));
     assert_eq!(run(hourly().overlap(Overlap::Skip), &[0, 3_600]).await, (vec![Ready], 1));
     assert_eq!(run(hourly().overlap(Overlap::Queue), &[0, 3_600]).await, (vec![Blocked, Ready], 0));
     assert_eq!(run(every("@every 1s").unwrap(), &[0, 9]).await, (vec![Ready; 10], 0));
