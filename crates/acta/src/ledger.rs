@@ -103,14 +103,14 @@ impl Ledger {
     /// Opens a ledger, creating it if needed. The address is `sqlite:<file>`, `file:<folder>` or `postgres://…`.
     /// A ledger of an earlier release is refused; see [`Ledger::migrate_and_open`].
     ///
-    /// Its calls are counted, timed and traced ([`crate::Observed`]).
+    /// Its calls are counted, timed and traced ([`crate::Observed`]). If `ACTA_ENCRYPTION_KEYS` is set, it has [`Encryption`].
     #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
     pub async fn open(url: &str) -> Result<Self> {
         let address: acta_store::Address = url.parse()?;
         let opened = address.opened(Arc::new(SystemClock)).await?;
         let store: Arc<dyn Store> = Arc::new(crate::Observed::over(opened.store()));
         let inner = Inner { opened: Some(opened), ..Inner::new(store, Arc::new(SystemClock)) };
-        Ok(Self::of(inner).at(&address.place()))
+        Ok(Self::of(inner).at(&address.place()).middleware(Encryption::from_environment()?))
     }
 
     /// Like [`Ledger::open`], and first upgrades a ledger of an earlier release, as `orchestrator migrate` does.

@@ -54,6 +54,21 @@ impl Encryption {
         if keys.is_empty() { Err(malformed(1)) } else { Ok(Self { keys, ..Self::without_keys() }) }
     }
 
+    /// Middleware that stores plain text, although `ACTA_ENCRYPTION_KEYS` is set.
+    pub fn off() -> Self {
+        Self::without_keys()
+    }
+
+    /// With the keys in `ACTA_ENCRYPTION_KEYS`, if that is set.
+    pub(crate) fn from_environment() -> Result<Self> {
+        let variable = |name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
+        let Some(keys) = variable("ACTA_ENCRYPTION_KEYS") else { return Ok(Self::off()) };
+        let encryption =
+            Self::new(&keys).map_err(|error| Error::misconfigured("ACTA_ENCRYPTION_KEYS", error.to_string()))?;
+        let readable = variable("ACTA_ENCRYPTION_READABLE").unwrap_or_default();
+        readable.split_terminator(',').try_fold(encryption, |encryption, pointer| encryption.readable(pointer.trim()))
+    }
+
     /// Leaves the member of each payload at a JSON pointer such as `/tenant` readable, for limits and searches.
     pub fn readable(mut self, pointer: &str) -> Result<Self> {
         Arc::make_mut(&mut self.readable).add(pointer).map(|()| self)

@@ -10,22 +10,29 @@ use crate::middleware::{Middleware, Stack};
 
 /// The application's handle to its outbox table. A staged job reaches the ledger after the transaction commits, and a
 /// rollback discards it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Outbox {
     table: TableName,
-    stack: Stack,
+    /// An error if the environment has invalid keys.
+    stack: Result<Stack>,
+}
+
+impl Default for Outbox {
+    fn default() -> Self {
+        Self::new(TableName::default())
+    }
 }
 
 impl Outbox {
-    /// Uses the given table. [`Outbox::default`] uses `acta_outbox`.
+    /// Uses the given table. [`Outbox::default`] uses `acta_outbox`. If `ACTA_ENCRYPTION_KEYS` is set, it encrypts.
     pub fn new(table: TableName) -> Self {
-        Self { table, stack: Stack::default() }
+        Self { table, stack: crate::Encryption::from_environment().map(|encryption| Stack::default().with(encryption)) }
     }
 
     /// Adds middleware, whose [`enqueue`](Middleware::enqueue) hook sees every staged job.
     #[must_use = "only the returned handle has the middleware"]
     pub fn middleware(self, middleware: impl Middleware) -> Self {
-        Self { stack: self.stack.with(middleware), ..self }
+        Self { stack: self.stack.map(|stack| stack.with(middleware)), ..self }
     }
 
     /// Stages a job in the transaction that is open on this connection.
@@ -64,12 +71,8 @@ impl Outbox {
 }
 
 /// Converts typed jobs to rows. An error includes the index of the invalid job.
-fn staged<'j, J: Job>(stack: &Stack, jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<Staged>> {
+fn staged<'j, J: Job>(stack: &Result<Stack>, jobs: impl IntoIterator<Item = &'j J>) -> Result<Vec<Staged>> {
     let namespace = namespace_of::<J>()?;
-    let mut jobs = new_jobs(stack, jobs)?;
-    // A relay of 0.4 would quarantine a row with this option.
-    for job in &mut jobs {
-        job.attributes.typed = false;
-    }
+    let jobs = new_jobs(stack.as_ref().map_err(Clone::clone)?, jobs)?;
     jobs.iter().enumerate().map(|(index, job)| Staged::new(&namespace, job).map_err(|error| error.at(index))).collect()
 }
