@@ -36,6 +36,8 @@ mod log_files;
 mod migration;
 #[cfg(any(feature = "sqlite", feature = "postgres", feature = "mysql"))]
 pub mod outbox;
+#[cfg(any(feature = "sqlite", feature = "file"))]
+mod ownership;
 mod platform;
 #[cfg(feature = "postgres")]
 pub mod postgres;

@@ -459,6 +459,11 @@ forwardable!(
             Ok(false)
         }
 
+        /// Removes the remains of deleted data from the store's files, as far as the store controls them.
+        async fn wipe_deleted(&self) -> Result<()> {
+            Ok(())
+        }
+
         /// The queues in which [`Store::recover`] or [`Store::prune`] may have work, and an error for each that cannot
         /// be read. The store also does its ledger-wide maintenance here. The default lists all queues.
         async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {

@@ -3,7 +3,7 @@
 //! Empty files serve as indexes: `jobs/<job id>/<id>` for a job's files, and `doubtful/<id>` for the files that a purge
 //! must check. The description is authoritative, so a crash may leave an extra index entry, but never a missing one.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -69,7 +69,7 @@ fn list(index: &Path, id: &AttachmentId) -> Result<()> {
         return Ok(());
     }
     disk::make_folder(index)?;
-    File::create(&path).map_err(|error| unavailable(&path, error))?;
+    disk::create(&path).map_err(|error| unavailable(&path, error))?;
     disk::sync_folder(index)
 }
 
@@ -119,7 +119,7 @@ impl FileRows for Files {
     fn save_chunk(&mut self, id: &AttachmentId, nth: u32, bytes: &[u8]) -> Result<()> {
         let path = self.attachment_path(id, "data");
         let write = || {
-            let mut file = OpenOptions::new().create(true).truncate(false).write(true).open(&path)?;
+            let mut file = disk::for_writing(&path).open(&path)?;
             file.seek(offset_of(nth))?;
             file.write_all(bytes)?;
             file.sync_data()

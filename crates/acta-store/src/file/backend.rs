@@ -21,13 +21,14 @@ use super::document::{self, Kept, Read};
 use super::logs;
 use super::stats;
 use super::text::ParseError;
+use crate::ownership::OpenedFile;
 use crate::turnstile::Turnstile;
 
 /// The subdirectory for each kind of queue.
 const FOLDERS: [(Family, &str); 3] =
     [(Family::JobQueue, "queues"), (Family::TransactionQueue, "transactions"), (Family::Plain, "")];
 /// The file of ledger-wide data. Its name cannot collide with a namespace.
-const COMMON: &str = ".ledger.json";
+pub(crate) const COMMON: &str = ".ledger.json";
 
 /// Counts of namespace file reads and writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,6 +44,7 @@ pub struct Traffic {
 pub struct Files {
     pub(super) root: PathBuf,
     clock: Arc<dyn Clock>,
+    folder: OpenedFile,
     turn: Option<Turnstile>,
     tick: Option<WriteLock>,
     /// When the last attempt to take the lock failed, and why.
@@ -81,6 +83,7 @@ struct CachedNamespace {
 impl Files {
     pub(super) fn new(root: PathBuf, clock: Arc<dyn Clock>) -> Self {
         Self {
+            folder: OpenedFile::at(&root),
             root,
             clock,
             turn: None,
@@ -102,6 +105,7 @@ impl Files {
 
     /// Takes the lock, if this process does not have it yet.
     pub(super) fn lock(&mut self, asked_at: Instant) -> Result<()> {
+        self.folder.check()?;
         if self.tick.is_some() {
             return Ok(());
         }
@@ -110,6 +114,8 @@ impl Files {
             return Err(error.clone());
         }
         disk::make_folder(&self.root)?;
+        // The first write has created it only now.
+        self.folder.check()?;
         let turn = match self.turn.take() {
             Some(turn) => turn,
             None => Turnstile::of(&WriteLock::path(&self.root))?,

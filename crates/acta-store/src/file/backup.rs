@@ -17,7 +17,8 @@ pub(super) fn copy(root: &Path, files: &[PathBuf], to: &Path) -> Result<()> {
 }
 
 fn copy_into(root: &Path, files: &[PathBuf], beside: &Path) -> Result<()> {
-    disk::make_folder(beside)?;
+    disk::make_folder(beside.parent().unwrap_or(Path::new(".")))?;
+    crate::ownership::private_folder().create(beside).map_err(|error| unavailable(beside, error))?;
     for file in files {
         let mut source = match File::open(file) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
@@ -26,7 +27,7 @@ fn copy_into(root: &Path, files: &[PathBuf], beside: &Path) -> Result<()> {
         let below = file.strip_prefix(root).map_err(|error| unavailable(file, error))?;
         let copied = beside.join(below);
         disk::make_folder(copied.parent().unwrap_or(beside))?;
-        File::create(&copied)
+        disk::create(&copied)
             .and_then(|mut target| std::io::copy(&mut source, &mut target).and_then(|_| target.sync_all()))
             .map_err(|error| unavailable(&copied, error))?;
         disk::sync_folder(copied.parent().unwrap_or(beside))?;

@@ -1,6 +1,6 @@
 //! The write lock and crash-safe file replacement.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use acta_core::{Error, Result};
 
 use crate::failpoint::failpoint;
+use crate::ownership::{self, private_file, private_folder};
 use crate::turnstile::PATIENCE;
 
 /// The interval between lock attempts. Only one process polls at a time; the others queue behind it.
@@ -35,7 +36,7 @@ impl WriteLock {
     pub(super) fn take(root: &Path) -> Result<Self> {
         let path = Self::path(root);
         // The file is never renamed or removed, so every process locks the same one.
-        let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
+        let file = private_file().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(|error| unavailable(&path, error))?;
         let start = Instant::now();
         loop {
@@ -115,7 +116,8 @@ pub(super) fn replace(path: &Path, bytes: &[u8], _tick: &WriteLock) -> Result<()
 /// Replaces a file without syncing. It may be empty after a power failure.
 pub(super) fn replace_unsynced(path: &Path, bytes: &[u8], _tick: &WriteLock) -> Result<()> {
     let beside = beside(path);
-    let written = std::fs::write(&beside, bytes).and_then(|()| std::fs::rename(&beside, path));
+    let written =
+        create(&beside).and_then(|mut file| file.write_all(bytes)).and_then(|()| std::fs::rename(&beside, path));
     written.map_err(|error| unavailable(path, error))
 }
 
@@ -125,15 +127,33 @@ fn beside(path: &Path) -> PathBuf {
     path.with_file_name(format!(".{name}.new"))
 }
 
+/// Whether a path is in a ledger that other users may use. The mode of its lock says so, which in a new ledger is private.
+fn is_shared(path: &Path) -> bool {
+    let mut locks = path.ancestors().skip(1).filter_map(|folder| ownership::mode(&WriteLock::path(folder)));
+    locks.next().is_some_and(|mode| mode & 0o077 != 0)
+}
+
+/// Options for writing a file of the ledger, which may be new.
+pub(super) fn for_writing(path: &Path) -> OpenOptions {
+    let mut options = if is_shared(path) { OpenOptions::new() } else { private_file() };
+    options.create(true).write(true);
+    options
+}
+
+/// Creates or empties a file of the ledger.
+pub(super) fn create(path: &Path) -> std::io::Result<File> {
+    for_writing(path).truncate(true).open(path)
+}
+
 /// Writes a file and waits until it is on the disk.
 pub(super) fn write_through(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let mut file = File::create(path)?;
+    let mut file = create(path)?;
     file.write_all(bytes)?;
     file.sync_all()
 }
 
 fn write_new(beside: &Path, bytes: &[u8], old: &Path) -> std::io::Result<()> {
-    let mut file = File::create(beside)?;
+    let mut file = create(beside)?;
     file.write_all(bytes)?;
     failpoint("write");
     if let Ok(old) = std::fs::metadata(old) {
@@ -156,7 +176,8 @@ pub(super) fn make_folder(folder: &Path) -> Result<()> {
     }
     let above = folder.parent().unwrap_or(Path::new("."));
     make_folder(above)?;
-    match std::fs::create_dir(folder) {
+    let builder = if is_shared(folder) { DirBuilder::new() } else { private_folder() };
+    match builder.create(folder) {
         Ok(()) => sync_folder(above),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(unavailable(folder, error)),

@@ -1,6 +1,5 @@
 //! Job logs, as `logs/<id>.log`.
 
-use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -24,7 +23,7 @@ pub(super) fn append(root: &Path, id: &JobId, text: &str) -> Result<()> {
     disk::check_name(&path)?;
     disk::make_folder(&folder)?;
     let write = || {
-        let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
+        let mut file = disk::for_writing(&path).append(true).open(&path)?;
         file.write_all(log::fit(file.metadata()?.len(), text).as_bytes())?;
         file.sync_data()
     };

@@ -29,6 +29,7 @@ use acta_core::store::{QueueFilter, Record, RecordKind};
 use acta_core::{Changes, Clock, Error, Format, Namespace, Process, Result, Store as _, SystemClock};
 use tokio::sync::oneshot;
 
+pub(crate) use backend::COMMON;
 pub use backend::{Files, Traffic};
 
 use crate::erased::Erased;

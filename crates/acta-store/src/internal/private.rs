@@ -1,12 +1,13 @@
 //! The store of a private server, of which an application has one in each of its processes.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::{Error, Format, Result, Store, SystemClock};
 
-use crate::postgres::Options;
+use crate::ownership::OpenedFile;
+use crate::postgres::{MORE_AUTHORITIES, Options};
 use crate::{Address, MigrateOptions, Opened, PostgresStore};
 
 /// How long a connection stays open without a call.
@@ -34,6 +35,11 @@ pub fn address(url: &str, folder: &Path) -> Result<Address> {
     }
 }
 
+/// Lets this process's connections to PostgreSQL trust the issuers in this PEM text, beside the system's.
+pub fn trust(authorities: String) {
+    MORE_AUTHORITIES.get_or_init(|| authorities);
+}
+
 fn is_named_like_sqlite(path: &Path) -> bool {
     path.extension().is_some_and(|extension| ["db", "sqlite", "sqlite3"].iter().any(|known| extension == *known))
 }
@@ -42,8 +48,8 @@ fn is_named_like_sqlite(path: &Path) -> bool {
 #[derive(Debug)]
 pub struct PrivateStore {
     opened: Opened,
-    /// A SQLite ledger's path, and the file that was there when it was opened.
-    file: Option<(PathBuf, Option<FileId>)>,
+    /// A SQLite ledger's file, or a file ledger's folder.
+    file: Option<OpenedFile>,
 }
 
 impl PrivateStore {
@@ -91,7 +97,10 @@ impl PrivateStore {
         } else {
             address.opened(Arc::new(SystemClock)).await.map_err(|error| lasting_if_missing(address, error))?
         };
-        let file = if let Address::Sqlite(path) = address { Some((path.clone(), file_id(path))) } else { None };
+        let file = match address {
+            Address::Sqlite(path) | Address::File(path) => Some(OpenedFile::at(path)),
+            Address::Postgres(_) => None,
+        };
         Ok(Self { opened, file })
     }
 
@@ -114,13 +123,7 @@ impl PrivateStore {
 
     /// Fails if the ledger's file has been deleted or replaced. Jobs would then go where nobody else can find them.
     pub fn check_file(&self) -> Result<()> {
-        match &self.file {
-            Some((path, opened)) if file_id(path) != *opened => Err(Error::Unavailable {
-                place: format!("sqlite:{}", path.display()),
-                why: "the file was deleted or replaced while it was open".into(),
-            }),
-            _ => Ok(()),
-        }
+        self.file.as_ref().map_or(Ok(()), OpenedFile::check)
     }
 }
 
@@ -132,20 +135,6 @@ fn lasting_if_missing(address: &Address, error: Error) -> Error {
         Address::Postgres(_) => false,
     };
     if is_missing { Error::misconfigured(address.to_string(), format!("cannot be created: {error}")) } else { error }
-}
-
-type FileId = (u64, u64);
-
-#[cfg(unix)]
-fn file_id(path: &Path) -> Option<FileId> {
-    use std::os::unix::fs::MetadataExt;
-    path.metadata().ok().map(|file| (file.dev(), file.ino()))
-}
-
-/// Windows does not delete a file that SQLite has open.
-#[cfg(not(unix))]
-fn file_id(_path: &Path) -> Option<FileId> {
-    None
 }
 
 #[cfg(all(test, unix))]

@@ -61,6 +61,9 @@ pub(super) fn translate(place: &str, family: Option<Family>, error: &tokio_postg
         None if !error.is_closed() && error.to_string().contains("deserializing") => {
             Error::Unreadable { place: place.into(), why: with_source(error) }
         }
+        None if with_source(error).contains("UnknownIssuer") => {
+            Error::misconfigured(place, format!("{}; name its issuer with sslrootcert=FILE", with_source(error)))
+        }
         None if is_misconfigured(error) => Error::misconfigured(place, with_source(error)),
         None => unavailable(place, with_source(error)),
     }

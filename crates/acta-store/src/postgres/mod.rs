@@ -66,6 +66,8 @@ use notify::Notifier;
 use random::{RandomBuffer, RandomValues};
 
 pub(crate) use connection::conninfo::is_scheme;
+#[cfg(all(feature = "sqlite", feature = "file"))]
+pub(crate) use connection::tls::MORE_AUTHORITIES;
 pub use connection::url::Url;
 pub use migrate::pending;
 

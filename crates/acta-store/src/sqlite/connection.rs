@@ -105,6 +105,10 @@ impl Db {
     /// Opens the file, for writing or for reading only.
     pub(super) fn open(path: &Path, synchronous: Synchronous, writes: bool) -> Result<Self> {
         let place = path.display().to_string();
+        if writes {
+            // SQLite gives its other files the mode of this one. If the file cannot be created, it says why.
+            let _ = crate::ownership::private_file().write(true).create_new(true).open(path);
+        }
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
             | OpenFlags::SQLITE_OPEN_NO_MUTEX
             | if writes { OpenFlags::SQLITE_OPEN_CREATE } else { OpenFlags::empty() };
@@ -128,6 +132,8 @@ impl Db {
                     Synchronous::Normal => "normal",
                 };
                 db.raw.pragma_update(None, "synchronous", word)?;
+                // For the files that `wipe` may not rewrite. A page that is freed now may hold a job that is erased later.
+                db.raw.pragma_update_and_check(None, "secure_delete", true, |_| Ok(()))?;
                 // The writer thread runs the checkpoints.
                 db.raw.pragma_update_and_check(None, "wal_autocheckpoint", 0, |_| Ok(()))?;
             } else {

@@ -133,7 +133,8 @@ fn inspect(db: &Db) -> Result<Found> {
 
 fn read_schema(db: &Db) -> Result<Found> {
     if count(db, "sqlite_schema WHERE type = 'table' AND name = 'acta_migrations'")? == 0 {
-        return if count(db, "sqlite_schema WHERE name GLOB 'acta_[a-z]*'")? == 0 {
+        // The application's outbox may have come first.
+        return if count(db, "sqlite_schema WHERE name GLOB 'acta_[a-z]*' AND tbl_name NOT GLOB 'acta_outbox*'")? == 0 {
             Ok(None)
         } else {
             Err(db.unreadable("schema", "is incomplete: it has ledger tables but no migration history"))

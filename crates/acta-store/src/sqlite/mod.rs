@@ -29,6 +29,7 @@ mod stats;
 mod threads;
 mod transfer;
 mod wal;
+mod wipe;
 #[cfg(test)]
 mod work;
 mod writes;
@@ -491,6 +492,10 @@ impl Store for SqliteStore {
     async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
         let now = self.environment.clock.now();
         self.reader.run(move |session| maintenance::due_queues(session.db, now)).await
+    }
+
+    async fn wipe_deleted(&self) -> Result<()> {
+        on_own_thread("wipe", self.path.clone(), wipe::wipe).await
     }
 
     async fn purge(&self) -> Result<bool> {

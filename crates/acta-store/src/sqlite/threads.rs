@@ -18,6 +18,7 @@ use super::session::{Environment, Memory, Session};
 use super::wal::{self, Wal};
 use crate::erased::Erased;
 use crate::failpoint::failpoint;
+use crate::ownership::OpenedFile;
 use crate::turnstile::Turnstile;
 
 /// How many operations share a commit at most.
@@ -116,7 +117,8 @@ impl ConnectionThread {
         environment: Arc<Environment>,
         changes: Arc<Changes>,
     ) -> Result<Self> {
-        let writer = Writer { db, turn, bell: Bell::of(path), memory: Memory::default(), environment, changes };
+        let file = OpenedFile::at(path);
+        let writer = Writer { db, file, turn, bell: Bell::of(path), memory: Memory::default(), environment, changes };
         Self::spawn(path, "acta-writer", move |receiver| writer.work(&receiver))
     }
 
@@ -195,6 +197,7 @@ fn next(receiver: &Receiver<Box<dyn Work>>, mut maintain: impl FnMut()) -> Optio
 
 struct Writer {
     db: Db,
+    file: OpenedFile,
     turn: Turnstile,
     bell: Bell,
     memory: Memory,
@@ -236,7 +239,8 @@ impl Writer {
         group: &mut Vec<Box<dyn Work>>,
         receiver: &Receiver<Box<dyn Work>>,
     ) -> Result<Option<Instant>> {
-        let Self { db, turn, bell, memory, environment, changes } = self;
+        let Self { db, file, turn, bell, memory, environment, changes } = self;
+        file.check()?;
         // Operations that were queued during a failed wait share its error, so that their waits do not add up.
         let begun = turn.take(|| Session::begin(db, memory, environment, "BEGIN IMMEDIATE"));
         let mut session = begun.inspect_err(|_| group.extend(receiver.try_iter()))?;

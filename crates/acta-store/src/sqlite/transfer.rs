@@ -198,6 +198,7 @@ pub(super) fn backup(from: &Path, to: &Path) -> Result<()> {
     filesystem::create_whole(to, |beside| {
         // A separate connection copies one snapshot without blocking writers.
         let db = Db::open(from, Synchronous::Full, true)?;
+        crate::ownership::private_file().write(true).create_new(true).open(beside).map_err(unavailable)?;
         db.execute(statement!("vacuum_into"), [beside.display().to_string()])?;
         File::options().write(true).open(beside).and_then(|file| file.sync_all()).map_err(unavailable)
     })?;

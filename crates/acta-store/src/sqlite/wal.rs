@@ -51,6 +51,18 @@ fn run_waiting(db: &Db, pragma: &str, wait: Duration) -> Result<Progress> {
     progress
 }
 
+/// Moves the whole log into the database file and empties it. Returns false if a reader has prevented that.
+pub(super) fn empty(db: &Db, turn: &Turnstile) -> Result<bool> {
+    const TRIES: usize = 6;
+    for _ in 0..TRIES {
+        if !turn.take(|| run_waiting(db, "PRAGMA wal_checkpoint(TRUNCATE)", MAX_WAIT))?.is_busy {
+            return Ok(true);
+        }
+        std::thread::park_timeout(WAIT);
+    }
+    Ok(false)
+}
+
 impl Wal {
     pub(super) fn of(db: &Db) -> Self {
         let file = format!("{}-wal", db.raw.path().unwrap_or_default());

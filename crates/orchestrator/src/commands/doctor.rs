@@ -13,7 +13,7 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
     let place = settings.address().to_string();
     let fix = "`run` or `jobs add` creates one; or select another with --root";
     let absent = || vec![Finding::new(&place, "there is no ledger", fix)];
-    let findings = match settings.address().exists().await {
+    let mut findings = match settings.address().exists().await {
         Ok(false) => absent(),
         Err(error) => vec![refused(&place, &error.into())],
         Ok(true) => match settings.open(printer).await {
@@ -29,6 +29,7 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
             }
         },
     };
+    findings.extend(acta_store::internal::exposure(settings.address()));
     for finding in &findings {
         if printer.is_json() {
             printer.json(finding)?;

@@ -1,7 +1,7 @@
 //! TLS for PostgreSQL connections, configured by the `ssl*` settings of libpq.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use acta_core::{Error, Result};
 use rustls::crypto::ring;
@@ -13,6 +13,9 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::conninfo::Conninfo;
 use crate::certificate::Verifier;
+
+/// Issuers that count as the system's, in PEM form. A private server gets those that Node.js trusts.
+pub(crate) static MORE_AUTHORITIES: OnceLock<String> = OnceLock::new();
 
 /// What is verified of the server's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,20 +118,19 @@ impl Tls {
 
     fn trusted(&self) -> Result<RootCertStore> {
         let mut trusted = RootCertStore::empty();
-        match &self.roots {
-            Some(path) => {
-                for certificate in read(path)? {
-                    let added = trusted.add(certificate);
-                    added.map_err(|error| unreadable(path, error))?;
-                }
-                if trusted.is_empty() {
-                    return Err(unreadable(path, "holds no certificate in PEM form"));
-                }
+        if let Some(path) = &self.roots {
+            for certificate in read(path)? {
+                let added = trusted.add(certificate);
+                added.map_err(|error| unreadable(path, error))?;
             }
+            if trusted.is_empty() {
+                return Err(unreadable(path, "holds no certificate in PEM form"));
+            }
+        } else {
             // An unreadable system certificate is simply not trusted.
-            None => {
-                trusted.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            }
+            trusted.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            let more = MORE_AUTHORITIES.get().map_or(&[][..], String::as_bytes);
+            trusted.add_parsable_certificates(CertificateDer::pem_slice_iter(more).flatten());
         }
         Ok(trusted)
     }

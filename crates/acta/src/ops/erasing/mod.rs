@@ -71,6 +71,9 @@ impl Jobs {
         Box::pin(self.ledger.queue_at(queue).erase_conflicts(&gone.collect())).await?;
         let mut erased = erased.into_iter();
         while purge_step(&**self.ledger.store()).await? {}
+        if let Err(error) = self.ledger.store().wipe_deleted().await {
+            tracing::warn!(%error, "erased data may still be on the disk");
+        }
         Ok(ids.iter().filter_map(|id| refusals.get(id).cloned().map(Err).or_else(|| erased.next())).collect())
     }
 
