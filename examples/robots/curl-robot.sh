@@ -1,7 +1,7 @@
 #!/bin/sh
 # A robot made of curl (7.71 or later) and jq. It works a queue in waves of 100 until the queue is empty.
 #
-#   sh curl-robot.sh http://127.0.0.1:7878/queues/transactions/invoices
+#   ACTA_TOKEN=… sh curl-robot.sh http://127.0.0.1:7878/queues/transactions/invoices
 set -eu
 queue=$1
 headers=$(mktemp) body=$(mktemp)

@@ -75,13 +75,20 @@ test("the axum example serves the dashboard and its session under a prefix", asy
   assert.match((await page.request.post("/admin/acta/session", { headers })).headers()["set-cookie"], /; Secure/);
 });
 
-test("an open server warns once a request has come through a proxy", async (t) => {
-  const { page } = await open(t);
-  await page.setExtraHTTPHeaders({ "X-Forwarded-For": "192.0.2.1" });
+test("a server without tokens signs its owner in by the link that it prints", async (t) => {
+  const { server, page } = await open(t, new Server({ isOpen: false }));
   await page.goto("/ui");
-  await page.getByText("requests seem to come through a proxy").waitFor();
+  await page.getByText("Open the link").waitFor();
   await assertAccessible(page);
   await assertFitsPhone(page);
+  await page.goto(server.link);
+  await page.getByRole("heading", { name: "Overview" }).waitFor();
+  assert.equal(page.url(), `${server.url}/ui`);
+
+  await page.context().clearCookies();
+  await page.goto("about:blank");
+  await page.goto(server.link);
+  await page.getByRole("heading", { name: "Overview" }).waitFor();
 });
 
 test("sign-in explains that a token lacks the read grant", async (t) => {

@@ -22,13 +22,15 @@ export class Server {
   #child;
   #port;
   #robots = [];
+  #isOpen;
   // Nothing else is inherited, so that the developer's settings cannot select a real ledger.
   #options = { cwd: this.folder, env: { PATH: process.env.PATH } };
 
   /** `command` and `args` start a program that prints its URL. It is given `--listen`. `env` also applies to `cli`. */
-  constructor({ command = BINARY, args = ["serve"], jobdefs = [], env, port } = {}) {
+  constructor({ command = BINARY, args = ["serve"], jobdefs = [], env, port, isOpen = true } = {}) {
     Object.assign(this.#options.env, env);
     this.#port = port;
+    this.#isOpen = isOpen;
     this.command = command;
     this.args = jobdefs.length ? [...args, "--jobdefs", "jobdefs"] : args;
     mkdirSync(join(this.folder, "jobdefs"));
@@ -40,11 +42,13 @@ export class Server {
   /** Starts on the same port every time. */
   async start() {
     this.#port ??= await reservePort();
-    this.#child = spawn(tool(this.command), [...this.args, "--listen", `127.0.0.1:${this.#port}`], this.#options);
+    const flags = this.#isOpen && this.args[0] === "serve" ? ["--allow-anonymous"] : [];
+    this.#child = spawn(tool(this.command), [...this.args, ...flags, "--listen", `127.0.0.1:${this.#port}`], this.#options);
     let errors = "";
     this.#child.stderr.on("data", (text) => (errors += text));
     this.url = await new Promise((found, failed) => {
       createInterface(this.#child.stdout).on("line", (line) => {
+        this.link ??= line.match(/http:\S+#token=\S+/)?.[0];
         const url = line.match(/http:\/\/[\d.:]+/);
         if (url) found(url[0]);
       });

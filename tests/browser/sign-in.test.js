@@ -26,7 +26,7 @@ const provider = await new IdentityProvider([
 ]).start();
 
 function configured(settings, options) {
-  const server = new Server({ env: { CLIENT_SECRET }, ...options });
+  const server = new Server({ env: { CLIENT_SECRET }, isOpen: false, ...options });
   const lines = Object.entries({ issuer: provider.issuer, ...settings }).map(([name, value]) => `${name} = "${value}"`);
   const groups = 'groups = { ops = ["operate"], audit = ["read"], monitoring = ["metrics"], billing = ["operate=plain/invoices"] }';
   const addresses = 'addresses = { "Owner@example.com" = ["operate"] }';

@@ -33,7 +33,8 @@ def test_the_django_example_charges_orders(machine):
         eventually(lambda: shop.get("/orders/1").json()["views"] > 0)
 
         machine.env["ACTA_URL"] = "sqlite:shop.db.acta"
-        server = stack.enter_context(machine.start("orchestrator", "--json", "serve", "--listen", "127.0.0.1:0"))
+        serve = ["orchestrator", "--json", "serve", "--listen", "127.0.0.1:0", "--allow-anonymous"]
+        server = stack.enter_context(machine.start(*serve))
         url = json.loads(server.stdout.readline())["url"]
         _, held, _ = shop.get(f"{url}/queues/plain/payments/items").json()["items"]
         assert (held["fence"], held["attempts"], held["cost"]) == (2, 1, 2)

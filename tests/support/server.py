@@ -24,17 +24,26 @@ def reserve_port(owner):
 class Server:
     """`orchestrator serve` with `arguments`, on the ledger in `root` or at `database_url`.
 
-    `options` are those of `Popen`. `command` runs other commands on the same ledger.
+    Unless it `is_open`, it admits only its secret. `options` are those of `Popen`. `command` runs other commands on the same ledger.
     """
 
     def __init__(
-        self, root, *arguments, binary=BINARY, provider="sqlite", database_url=None, maintenance=False, **options
+        self,
+        root,
+        *arguments,
+        binary=BINARY,
+        provider="sqlite",
+        database_url=None,
+        maintenance=False,
+        is_open=True,
+        **options,
     ):
         tool(binary, "run `cargo build`, or set ACTA_TEST_ORCHESTRATOR")
         ledger = ["postgres", "--database-url", database_url] if database_url else [provider]
         self.command = [binary, "--root", root, "--provider", *ledger, "--json"]
         # Without maintenance only a claim takes over an expired lease, so a stalled test keeps its items.
         self.arguments = [*arguments] if maintenance else [*arguments, "--no-maintenance"]
+        self.arguments += ["--allow-anonymous"] if is_open else []
         self.options = options
         self.port = reserve_port(self)
         self.start()

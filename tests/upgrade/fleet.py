@@ -95,7 +95,7 @@ class Fleet:
         log = self.new_log("serve")
         ledger = {"provider": self.provider, "database_url": self.owner if "--migrate" in flags else None}
         with open(log, "w") as errors:
-            options = {"cwd": self.folder, "env": self.environment, "stderr": errors}
+            options = {"cwd": self.folder, "env": self.environment, "stderr": errors, "is_open": False}
             server = Server(".orchestrator", *flags, binary=binary, maintenance=True, **ledger, **options)
         with self.server_lock:
             self.server = server

@@ -66,7 +66,7 @@ class Machine:
 
     def serve(self, *arguments):
         """The URL of a new server."""
-        server = self.start("--json", "serve", "--listen", "127.0.0.1:0", *arguments)
+        server = self.start("--json", "serve", "--listen", "127.0.0.1:0", "--allow-anonymous", *arguments)
         return json.loads(server.stdout.readline())["url"]
 
     def close(self):

@@ -30,7 +30,7 @@ pub async fn on_postgres(orchestrator: &Path) -> Result<(Figures, String)> {
         command
     };
     ensure!(command(&["migrate"]).status()?.success(), "orchestrator could not migrate");
-    let _server = Process(command(&["serve", "--listen", &format!("127.0.0.1:{port}")]).spawn()?);
+    let _server = Process(command(&["serve", "--allow-anonymous", "--listen", &format!("127.0.0.1:{port}")]).spawn()?);
     let base = format!("http://127.0.0.1:{port}/queues/jobs/q");
     let mut client = Client { base, meter: PostgresMeter::new(&url), url: url.clone(), figures: Figures::new() };
     for _ in 0..600 {

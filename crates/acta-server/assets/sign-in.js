@@ -6,17 +6,33 @@ import { find, messageOf } from "./dom.js";
 const hasFailed = document.getElementById("problem") !== null;
 const openPage = () => location.replace(hasFailed ? `${root}/ui` : location.href.split("#")[0]);
 
-document.addEventListener("submit", async (event) => {
-  event.preventDefault();
-  const token = encodeURIComponent(find("#token", HTMLInputElement).value.trim());
+/** @param {string} token */
+async function signIn(token) {
   try {
-    await api("POST", "/session", undefined, { Authorization: `Bearer ${token}` });
+    await api("POST", "/session", undefined, { Authorization: `Bearer ${encodeURIComponent(token)}` });
     openPage();
   } catch (error) {
     const isRefused = error instanceof Problem && error.status === 401;
     find("[role=alert]", HTMLElement).textContent = isRefused ? "This token is unknown or revoked, or has expired." : messageOf(error);
   }
+}
+
+document.addEventListener("submit", (event) => {
+  event.preventDefault();
+  void signIn(find("#token", HTMLInputElement).value.trim());
 });
 
+/** The server's link has its secret in the fragment, which no log or proxy sees. Returns whether there was one. */
+async function followLink() {
+  const secret = new URLSearchParams(location.hash.slice(1)).get("token");
+  if (secret === null) return false;
+  history.replaceState(null, "", location.href.split("#")[0]);
+  await signIn(secret);
+  return true;
+}
+
+addEventListener("hashchange", followLink);
+
 // A link from another site arrives without the SameSite cookie, even if the user is signed in.
-if (!hasFailed && !document.referrer.startsWith(root) && (await fetch(location.href, { method: "HEAD" })).ok) openPage();
+const isFromOutside = !(await followLink()) && !hasFailed && !document.referrer.startsWith(root);
+if (isFromOutside && (await fetch(location.href, { method: "HEAD" })).ok) openPage();

@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use axum::http::Version;
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 
@@ -17,24 +16,12 @@ pub(crate) fn check(app: &App, request: &Parts) -> Result<(), Problem> {
     if app.config.hosts.iter().any(|name| name.eq_ignore_ascii_case(host)) {
         return check_origin(request);
     }
-    if is_proxied(request) && app.is_behind_proxy.set(()).is_ok() {
-        tracing::warn!(
-            "requests seem to come through a proxy, and this server needs no token: anyone who reaches the proxy may \
-             be an operator; run `orchestrator tokens create admin --role operator`"
-        );
-    }
     // Defeats DNS rebinding, where another site's name is made to resolve to this machine.
     let is_loopback = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     if !is_loopback && !host.eq_ignore_ascii_case("localhost") {
         return Err(Problem::forbidden("without tokens, the Host must be localhost; create a token"));
     }
     check_origin(request)
-}
-
-/// Whether a request seems to come through a proxy. A bare `proxy_pass` in nginx adds no header, but uses HTTP/1.0.
-fn is_proxied(request: &Parts) -> bool {
-    let is_sign = |name: &str| name.starts_with("x-forwarded-") || ["forwarded", "via", "x-real-ip"].contains(&name);
-    request.version == Version::HTTP_10 || request.headers.keys().any(|name| is_sign(name.as_str()))
 }
 
 fn authority(request: &Parts) -> &str {

@@ -22,6 +22,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::{Caller, Tokens};
+use crate::identity::KnownId;
 use crate::polls::Polls;
 use crate::problem::Problem;
 
@@ -40,6 +41,8 @@ pub(crate) type AppState = State<Arc<App>>;
 pub(crate) struct Config {
     pub(crate) allows_anonymous: bool,
     pub(crate) ignores_revocations: bool,
+    /// The digest of the secret that stands in for tokens while the ledger has none.
+    pub(crate) owner_digest: Option<String>,
     pub(crate) sign_in: Option<crate::sign_in::SignIn>,
     pub(crate) hosts: Vec<String>,
     pub(crate) outboxes: BTreeMap<Name, Arc<dyn Source>>,
@@ -58,8 +61,7 @@ pub(crate) struct App {
     pub(crate) config: Config,
     pub(crate) tokens: Cached<Tokens>,
     pub(crate) earlier_revocations: OnceCell<bool>,
-    /// Set by the first anonymous request that came through a proxy.
-    pub(crate) is_behind_proxy: std::sync::OnceLock<()>,
+    pub(crate) ledger_id: KnownId,
     write_probe: Cached<()>,
     /// Set once the server has seen a token, so that revoking the last token does not open the server.
     pub(crate) has_seen_tokens: std::sync::OnceLock<()>,
@@ -82,7 +84,7 @@ impl App {
             config,
             tokens: Cached::default(),
             earlier_revocations: OnceCell::new(),
-            is_behind_proxy: std::sync::OnceLock::new(),
+            ledger_id: KnownId::default(),
             write_probe: Cached::default(),
             has_seen_tokens: std::sync::OnceLock::new(),
             polls: Polls::default(),
@@ -94,6 +96,11 @@ impl App {
             waiting: Arc::new(Semaphore::new(MAX_WAITING)),
             following: Arc::new(Semaphore::new(MAX_WAITING)),
         }
+    }
+
+    /// Whether the owner's secret still counts.
+    pub(crate) fn admits_owner(&self) -> bool {
+        self.config.owner_digest.is_some() && self.has_seen_tokens.get().is_none()
     }
 
     pub(crate) fn now(&self) -> Timestamp {

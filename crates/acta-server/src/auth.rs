@@ -101,8 +101,10 @@ impl Tokens {
 /// Who makes a request, on a route that requires `access`.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    /// `None` on a private server, and on one that allows anonymous requests.
+    /// `None` on a private server, on one that allows anonymous requests, and for the owner.
     pub(crate) token: Option<Token>,
+    /// Whether the request has the secret of a server without tokens.
+    is_owner: bool,
     /// The secret of a person who has signed in. `token` then has their name and grants.
     session: Option<String>,
     access: Access,
@@ -113,19 +115,20 @@ impl Caller {
     pub(crate) async fn authenticate(app: &App, request: &Parts, access: Access) -> Result<Self, Problem> {
         // Whoever has the database's URL has all rights, whatever tokens the ledger holds.
         if app.config.private.is_some() {
-            return Ok(Self { token: None, session: None, access });
+            return Ok(Self { token: None, is_owner: false, session: None, access });
         }
         let bearer = header(&request.headers, "authorization").and_then(|value| value.split_once(' '));
         let bearer =
             bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, secret)| secret.trim());
         let caller = match session_cookie(request).filter(|_| bearer.is_none() && app.config.sign_in.is_some()) {
             Some(secret) => {
-                Self { token: Some(signed_in(app, secret).await?), session: Some(secret.into()), access }.admitted()?
+                let token = Some(signed_in(app, secret).await?);
+                Self { token, is_owner: false, session: Some(secret.into()), access }.admitted()?
             }
             None => Self::of_secret(app, bearer.or_else(|| cookie(request, COOKIE)), access).await?,
         };
         // Even an open server tells a program that its token is revoked. A browser's old cookie does no harm.
-        if caller.token.is_none() {
+        if caller.is_anonymous() {
             if bearer.is_some_and(|secret| secret.starts_with(tokens::SECRET_PREFIX))
                 && Tokens::load(app, SECOND).await?.were_revoked
             {
@@ -145,13 +148,18 @@ impl Caller {
             tokens.stored.iter().find(|stored| stored.has_digest(digest)).map(|stored| stored.token.clone())
         };
         let mut token = find(&*Tokens::load(app, SECOND).await?);
+        let is_owner = digest.is_some() && digest == app.config.owner_digest;
         // Reload on a miss, so that a new token works at once.
-        if token.is_none() && digest.is_some() {
+        if token.is_none() && digest.is_some() && !is_owner {
             token = find(&*Tokens::load(app, Duration::ZERO).await?);
         }
-        let caller = Self { token, session: None, access };
+        let caller = Self { token, is_owner, session: None, access };
         caller.check_current(app).await?;
         caller.admitted()
+    }
+
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.token.is_none() && !self.is_owner
     }
 
     fn admitted(self) -> Result<Self, Problem> {
@@ -174,7 +182,16 @@ impl Caller {
                 Err(Problem::new(StatusCode::UNAUTHORIZED, detail))
             }
             Some(token) if tokens.stored.iter().any(|stored| stored.token == *token) => Ok(()),
-            None if tokens.are_optional(app) => Ok(()),
+            None if tokens.are_optional(app) || (self.is_owner && app.admits_owner()) => Ok(()),
+            // The server has withdrawn its secret, so even its owner's clients come without it.
+            None if app.admits_owner() && app.config.shutdown.is_cancelled() => {
+                Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping"))
+            }
+            None if app.admits_owner() => {
+                let detail = "this server admits only the user who runs it, on its machine; anyone else needs the \
+                    secret that it printed, or a token from `orchestrator tokens create`";
+                Err(Problem::new(StatusCode::UNAUTHORIZED, detail))
+            }
             _ => Err(unauthorized()),
         }
     }

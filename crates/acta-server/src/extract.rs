@@ -201,7 +201,7 @@ pub(crate) struct Id {
     pub(crate) id: String,
 }
 
-/// The job of `{id}`.
+/// The job of `{id}`, which must be in the queue of the header `Acta-Queue` if there is one.
 ///
 /// Its payload and output are read only if it is `WHOLE`.
 pub(crate) struct Job<const WHOLE: bool = false>(pub(crate) JobView);
@@ -214,8 +214,16 @@ impl<const WHOLE: bool> FromRequestParts<Arc<App>> for Job<WHOLE> {
         let jobs = app.ledger.jobs();
         let found = if WHOLE { jobs.find(&id).await? } else { jobs.find_outline(&id).await? };
         Caller::from_request_parts(request, app).await?.require_job(&found)?;
+        if let Some(queue) = named_queue(request)?.filter(|queue| *queue != found.namespace) {
+            let why = format!("does not have the job {id}, which is in {:#}", found.namespace);
+            return Err(acta_core::Error::invalid("queue", &queue.path(), why).into());
+        }
         Ok(Self(found))
     }
+}
+
+fn named_queue(request: &Parts) -> acta_core::Result<Option<Namespace>> {
+    header(&request.headers, "acta-queue").map(str::parse).transpose()
 }
 
 /// The queue and the id of the job `{id}`. The header `Acta-Queue` saves reading the job, so the route's own call must
@@ -226,7 +234,7 @@ impl FromRequestParts<Arc<App>> for JobInQueue {
     type Rejection = Problem;
 
     async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
-        let Some(queue) = header(&request.headers, "acta-queue").map(str::parse).transpose()? else {
+        let Some(queue) = named_queue(request)? else {
             let Job::<false>(found) = Job::from_request_parts(request, app).await?;
             return Ok(Self(found.namespace.clone(), found.id().clone()));
         };

@@ -12,6 +12,7 @@ mod api;
 mod app;
 mod auth;
 mod extract;
+mod identity;
 mod polls;
 #[doc(hidden)]
 pub mod private;
@@ -71,6 +72,13 @@ impl Server {
     /// Lets [`Server::allow_anonymous`] also open a ledger whose tokens were all revoked before the server started.
     pub fn reopen_after_revocation(mut self, reopen: bool) -> Self {
         self.config.ignores_revocations = reopen;
+        self
+    }
+
+    /// Treats requests with this secret as an operator's, until the ledger has a token.
+    #[doc(hidden)]
+    pub fn owner_secret(mut self, secret: Option<&str>) -> Self {
+        self.config.owner_digest = secret.map(acta::internal::sha256);
         self
     }
 

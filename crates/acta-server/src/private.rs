@@ -3,12 +3,13 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use acta::internal::private::PrivateLedger;
+use acta::internal::private::{OutboxFile, PrivateLedger};
 use acta::internal::sha256;
+use acta::outbox::Source;
 use acta_core::{Error, Result};
 use acta_store::Address;
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{FromRequest as _, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tokio::time::timeout;
@@ -16,7 +17,8 @@ use tokio_util::sync::CancellationToken;
 use tower_service::Service;
 
 use crate::app::{App, Cached, Config};
-use crate::extract::header;
+use crate::extract::{Body, header};
+use crate::identity;
 use crate::problem::Problem;
 
 /// How long a request waits for the ledger to open. A client gives up on a silent server soon after that.
@@ -28,10 +30,18 @@ struct Open {
     api: Router,
 }
 
+/// What a client has asked its server for.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    pub address: Address,
+    pub may_migrate: bool,
+    /// The outboxes to relay while the client has a worker.
+    pub outboxes: Vec<Arc<dyn Source>>,
+}
+
 pub struct PrivateServer {
     /// An invalid URL is reported like a wrong password: as the answer to each request.
-    address: Result<Address>,
-    may_migrate: bool,
+    setup: Result<Setup>,
     /// The digest of the `Authorization` header that it accepts.
     authorization: String,
     attempts: Cached<()>,
@@ -50,10 +60,9 @@ impl std::fmt::Debug for PrivateServer {
 
 impl PrivateServer {
     /// Cancel `shutdown` once the client's process has ended.
-    pub fn new(address: Result<Address>, may_migrate: bool, secret: &str, shutdown: CancellationToken) -> Arc<Self> {
+    pub fn new(setup: Result<Setup>, secret: &str, shutdown: CancellationToken) -> Arc<Self> {
         Arc::new(Self {
-            address,
-            may_migrate,
+            setup,
             authorization: sha256(format!("Bearer {secret}")),
             attempts: Cached::default(),
             open: OnceLock::new(),
@@ -67,17 +76,26 @@ impl PrivateServer {
         Router::new().fallback(answer).with_state(Arc::clone(self))
     }
 
-    /// Does the background work until the shutdown, and then takes back the jobs of the client's workers. After an
-    /// error, the process must end, so that the client starts another.
-    pub async fn run(&self) -> Result<()> {
+    /// Whether the client has a worker that has not signed off.
+    pub fn has_workers(&self) -> bool {
+        self.open.get().is_some_and(|open| open.ledger.has_workers())
+    }
+
+    /// Does the background work until the shutdown. If workers have died, it then runs `end_programs` and takes back
+    /// their jobs. After an error, the process must end, so that the client starts another.
+    pub async fn run(&self, end_programs: impl Future<Output = ()>) -> Result<()> {
         self.shutdown.run_until_cancelled(self.has_opened.cancelled()).await;
         let Some(Open { ledger, app, .. }) = self.open.get() else { return Ok(()) };
         let reported = async {
             self.shutdown.cancelled().await;
+            if ledger.has_workers() {
+                end_programs.await;
+            }
             let _no_claims = app.polls.after_last_claim().await;
             if let Err(error) = ledger.report_deaths().await {
                 tracing::warn!(%error, "could not take back the jobs of the process that has ended");
             }
+            ledger.outboxes().empty_own().await;
         };
         self.is_stale.run_until_cancelled(Box::pin(ledger.run(reported))).await.unwrap_or_else(|| ledger.check())
     }
@@ -98,7 +116,8 @@ impl PrivateServer {
 
     async fn try_open(&self) -> Result<()> {
         if self.open.get().is_none() {
-            let ledger = Arc::new(PrivateLedger::open(&self.address.clone()?, self.may_migrate).await?);
+            let Setup { address, may_migrate, outboxes } = self.setup.clone()?;
+            let ledger = Arc::new(PrivateLedger::open(&address, may_migrate, outboxes).await?);
             let config =
                 Config { private: Some(Arc::clone(&ledger)), shutdown: self.shutdown.clone(), ..Config::default() };
             let app = Arc::new(App::new(ledger.ledger().relaying(), config));
@@ -119,7 +138,20 @@ async fn answer(State(server): State<Arc<PrivateServer>>, request: Request) -> R
     if header(request.headers(), "authorization").map(sha256).as_ref() != Some(&server.authorization) {
         return Err(Problem::new(StatusCode::UNAUTHORIZED, "this server is private to the process that started it"));
     }
+    // Opening would create an empty ledger in the place of the one that the client has used.
+    if let (None, Ok(setup), Some(_)) = (server.open.get(), &server.setup, identity::expected(request.headers()))
+        && timeout(OPEN_WAIT, setup.address.exists()).await == Ok(Ok(false))
+    {
+        return Err(identity::replaced());
+    }
     let open = server.opened().await?;
     open.ledger.check().inspect_err(|_| server.is_stale.cancel())?;
+    if request.uri().path() == "/private/outbox" {
+        let Body(file) = Body::<OutboxFile>::from_request(request, &open.app).await?;
+        // It outlives a caller that hangs up, whose own transaction may be locking the ledger.
+        let ledger = Arc::clone(&open.ledger);
+        tokio::spawn(async move { ledger.outboxes().announce(file).await }).await.map_err(Problem::internal)??;
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
     Ok(open.api.clone().call(request).await.into_response())
 }

@@ -41,6 +41,7 @@ impl Problem {
             StatusCode::FORBIDDEN => "forbidden",
             StatusCode::NOT_FOUND => "not-found",
             StatusCode::CONFLICT => "refused",
+            StatusCode::FAILED_DEPENDENCY => "misconfigured",
             StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
                 "unavailable"
             }
@@ -73,7 +74,7 @@ impl Problem {
     /// For a private server that cannot use its ledger. Its client must not retry.
     pub(crate) fn misconfigured(error: &Error) -> Self {
         let hint = error.hint().map(|hint| format!("; {hint}")).unwrap_or_default();
-        Self { code: "misconfigured", ..Self::new(StatusCode::FAILED_DEPENDENCY, format!("{error}{hint}")) }
+        Self::new(StatusCode::FAILED_DEPENDENCY, format!("{error}{hint}"))
     }
 
     pub(crate) fn too_large() -> Self {

@@ -14,6 +14,7 @@ mod enqueue;
 mod error;
 mod freezes;
 mod handler;
+mod identity;
 #[doc(hidden)]
 pub mod internal;
 mod ledger;

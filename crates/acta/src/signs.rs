@@ -72,8 +72,15 @@ impl Signs {
         for folder in &self.folders {
             // Another worker may have been quicker.
             let _ = fs::remove_file(folder.join(format!("{}{id}", self.prefix)));
+            // Node.js marks the type of its socket.
+            let _ = fs::remove_file(folder.join(format!("{}{id}.stream", self.prefix)));
         }
     }
+}
+
+/// The folders in which this user's processes find each other. Nobody else can write to them.
+pub fn private_folders() -> Vec<PathBuf> {
+    system::folders()
 }
 
 /// Those of these workers whose processes have ended on this machine, under whatever address they knew the ledger. It
@@ -93,7 +100,7 @@ pub(crate) fn dead_among(is_wanted: impl Fn(HolderId) -> bool) -> Vec<HolderId> 
 mod system {
     use std::io::ErrorKind;
     use std::os::unix::fs::{DirBuilderExt, MetadataExt};
-    use std::os::unix::net::UnixDatagram;
+    use std::os::unix::net::{UnixDatagram, UnixStream};
 
     use super::{Path, PathBuf, Result, fs};
 
@@ -125,10 +132,11 @@ mod system {
         fs::rename(unready, path).map(|()| socket)
     }
 
+    /// Node.js holds a stream socket, and gVisor refuses a probe of the wrong type. So both types must be refused.
     pub(super) fn is_dead(path: &Path) -> bool {
-        let refuses =
-            |probe: UnixDatagram| probe.connect(path).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
-        UnixDatagram::unbound().is_ok_and(refuses)
+        let is_refusal = |error: std::io::Error| error.kind() == ErrorKind::ConnectionRefused;
+        UnixDatagram::unbound().is_ok_and(|probe| probe.connect(path).is_err_and(is_refusal))
+            && UnixStream::connect(path).is_err_and(is_refusal)
     }
 }
 

@@ -70,8 +70,13 @@ impl Jobdef {
         if self.retryable { self.max_attempts.as_ref().map(|count| count.0) } else { Some(1) }
     }
 
-    /// The jobdef's schedule, if any. Only `serve` validates it.
-    pub(crate) fn schedule(&self) -> acta::Result<Option<acta::Schedule>> {
+    /// The jobdef's schedule, if any. An error names the file.
+    pub(crate) fn schedule(&self) -> Result<Option<acta::Schedule>> {
+        let in_file = |error| CliError::new(Exit::Usage, format!("{}: {error}", self.path.display()));
+        Ok(self.parse_schedule().map_err(in_file)?)
+    }
+
+    fn parse_schedule(&self) -> acta::Result<Option<acta::Schedule>> {
         let Some(Text(expression)) = &self.schedule else { return Ok(None) };
         let schedule = acta::Schedule::raw(self.definition(), self.home(), expression, self.input.clone())?;
         let timezone = self.timezone.as_ref().map_or("UTC", |zone| &zone.0);
@@ -167,7 +172,7 @@ impl Jobdef {
     /// The policy to register in the ledger.
     pub(crate) fn definition(&self) -> Definition {
         Definition {
-            max_attempts: Some(self.max_attempts.as_ref().map_or(1, |count| count.0)),
+            max_attempts: self.max_attempts.as_ref().map(|count| count.0),
             retryable: Some(self.retryable),
             backoff: self.backoff,
             lease: self.lease.map(|lease| lease.0),

@@ -9,6 +9,7 @@ mod files;
 mod http;
 mod jobdef;
 mod logging;
+mod owner_secret;
 mod parent;
 mod platform;
 mod printer;
@@ -45,7 +46,7 @@ fn main() -> ExitCode {
     };
     let mut printer = Printer::new(args.json, args.log_format);
     logging::install(&args, &printer);
-    let outcome = Settings::of(&args, &matches, &printer).and_then(|settings| run(&settings, args, &mut printer));
+    let outcome = Settings::of(&args, &matches).and_then(|settings| run(&settings, args, &matches, &mut printer));
     background::finish();
     match outcome {
         Ok(exit) => exit.into(),
@@ -53,14 +54,14 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(settings: &Settings, args: Args, printer: &mut Printer) -> Result<Exit> {
+fn run(settings: &Settings, args: Args, matches: &clap::ArgMatches, printer: &mut Printer) -> Result<Exit> {
     let mut builder = if args.command.is_server() {
         tokio::runtime::Builder::new_multi_thread()
     } else {
         tokio::runtime::Builder::new_current_thread()
     };
     let runtime = builder.enable_all().build()?;
-    runtime.block_on(commands::run(settings, args.command, printer))
+    runtime.block_on(commands::run(settings, args.command, &commands::bare_names::named_in(matches), printer))
 }
 
 /// Redacts the argument that a usage error quotes, which may be a database URL in the wrong position.

@@ -27,6 +27,10 @@ impl Parent {
         Ok(Some(Self { id }))
     }
 
+    pub(crate) fn id(&self) -> u32 {
+        self.id
+    }
+
     /// Returns a token that is cancelled once the parent has ended. It consumes the rest of stdin.
     pub(crate) fn watch(self) -> Result<CancellationToken> {
         let ended = CancellationToken::new();

@@ -15,7 +15,7 @@ use ureq::http::{HeaderValue, StatusCode, Uri};
 use ureq::{Agent, Timeout};
 
 use crate::exit::{CliError, Exit};
-use crate::http;
+use crate::{http, owner_secret};
 
 const TOKEN_VARIABLE: &str = "ACTA_TOKEN";
 /// Bounds the memory that a wrong address can cost. A page of jobs is far smaller.
@@ -78,8 +78,9 @@ impl ServerSettings {
     /// Reads a route of the HTTP API.
     pub(crate) async fn get<T: DeserializeOwned>(&self, route: &str) -> Result<T> {
         let url: Uri = format!("{}{route}", self.url).parse()?;
+        let (url, authorization) = or_owners(&url, self.authorization()?);
         let mut request = http::agent(&url, self.ca_file.as_deref(), DOWNLOAD_TIMEOUT)?.get(&url);
-        if let Some(authorization) = self.authorization()? {
+        if let Some(authorization) = authorization {
             request = request.header("authorization", authorization);
         }
         let read = move || {
@@ -104,10 +105,20 @@ impl ServerSettings {
             let hint = "it must hold only the secret that `orchestrator tokens create` printed";
             return Err(unusable(source, "is not a token").hint(hint).into());
         }
-        let mut value = HeaderValue::from_str(&format!("Bearer {token}"))?;
-        value.set_sensitive(true);
-        Ok(Some(value))
+        Ok(bearer(token))
     }
+}
+
+fn bearer(token: &str) -> Option<HeaderValue> {
+    let mut value = HeaderValue::from_str(&format!("Bearer {token}")).ok()?;
+    value.set_sensitive(true);
+    Some(value)
+}
+
+/// Where a request goes, and its credentials. Without a token, those are the secret of this user's server at that URL.
+fn or_owners(url: &Uri, token: Option<HeaderValue>) -> (Uri, Option<HeaderValue>) {
+    let found = if token.is_none() { owner_secret::find(url) } else { None };
+    found.map_or_else(|| (url.clone(), token), |(url, secret)| (url, bearer(&secret)))
 }
 
 struct Endpoint {
@@ -136,15 +147,16 @@ impl Transport for Connection {
 
 impl Endpoint {
     fn post(&self, message: &[u8], timeout: Duration) -> Result<Vec<u8>, Undelivered> {
+        let (url, authorization) = or_owners(&self.url, self.authorization.clone());
         let mut request = self
             .agent
-            .post(&self.url)
+            .post(url)
             .config()
             .timeout_send_body(Some(timeout))
             .timeout_recv_response(Some(timeout))
             .timeout_global(Some(timeout + DOWNLOAD_TIMEOUT))
             .build();
-        if let Some(authorization) = &self.authorization {
+        if let Some(authorization) = &authorization {
             request = request.header("authorization", authorization);
         }
         let response = request.content_type(remote::MEDIA_TYPE).send(message).map_err(|error| self.failure(&error))?;
@@ -154,6 +166,9 @@ impl Endpoint {
         if is_answer {
             self.has_answered.store(true, Ordering::Relaxed);
             return bytes.map_err(|error| Undelivered::Unanswered(error.to_string()));
+        }
+        if status == StatusCode::UNAUTHORIZED && or_owners(&self.url, self.authorization.clone()).1 != authorization {
+            return Err(Undelivered::NotSent("the server has just started or stopped".into()));
         }
         let problem = serde_json::from_slice::<serde_json::Value>(&bytes.unwrap_or_default()).unwrap_or_default();
         Err(self.refusal(status, problem["detail"].as_str()))

@@ -106,7 +106,7 @@ pub(crate) fn with_home(path: &Path) -> PathBuf {
 
 impl Settings {
     /// Resolves the global options.
-    pub(crate) fn of(args: &Args, matches: &ArgMatches, printer: &Printer) -> Result<Self> {
+    pub(crate) fn of(args: &Args, matches: &ArgMatches) -> Result<Self> {
         if matches!(args.command, Command::PrivateServer) {
             // Its client alone says which ledger it serves.
             return Ok(Self::temporary(PathBuf::new()));
@@ -114,7 +114,7 @@ impl Settings {
         let mut file = read_file(Path::new(FILE))?;
         let encryption = security::encryption(file.encryption.take())?;
         let jobdef_paths = file.jobdefs.iter().map(|path| with_home(path)).collect();
-        let mut settings = Self { jobdef_paths, ..Self::without_keys(file, args, matches, printer)? };
+        let mut settings = Self { jobdef_paths, ..Self::without_keys(file, args, matches)? };
         if let Some((encryption, origin)) = encryption {
             settings.origins.push(("key ids", encryption.key_ids().join(", "), origin));
             settings.encryption = Some(encryption);
@@ -122,8 +122,8 @@ impl Settings {
         Ok(settings)
     }
 
-    fn without_keys(file: SettingsFile, args: &Args, matches: &ArgMatches, printer: &Printer) -> Result<Self> {
-        let ledger::Choice { root, place, origins } = ledger::choose(&file, args, matches, printer)?;
+    fn without_keys(file: SettingsFile, args: &Args, matches: &ArgMatches) -> Result<Self> {
+        let ledger::Choice { root, place, origins } = ledger::choose(&file, args, matches)?;
         let address = match place {
             ledger::Place::Ledger(address) => address,
             ledger::Place::Server(server) => {

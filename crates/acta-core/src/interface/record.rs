@@ -52,6 +52,10 @@ pub enum RecordKind {
     Death,
     /// The conflicts of imports, and what is needed to find later ones, by queue.
     Conflicts,
+    /// The ledger's random id.
+    Identity,
+    /// The SQLite outboxes that workers relay, by ledger, file and table.
+    Outbox,
 }
 
 impl RecordKind {
@@ -66,8 +70,10 @@ impl RecordKind {
             Self::DrainStart => "drain-start",
             Self::Failure => "failure",
             Self::Gate => "gate",
+            Self::Identity => "identity",
             Self::Import => "import",
             Self::Mapping => "mapping",
+            Self::Outbox => "outbox",
             Self::Process => "process",
             Self::Receipt => "claim",
             Self::Request => "request",

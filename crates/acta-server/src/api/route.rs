@@ -15,6 +15,7 @@ use utoipa::{PartialSchema, ToSchema};
 
 use crate::app::App;
 use crate::auth::{Access, Caller};
+use crate::identity;
 use crate::problem::Problem;
 
 pub(super) struct Route {
@@ -192,13 +193,19 @@ pub(crate) async fn guard(
     next: Next,
 ) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
+    let mut ledger_id = None;
     if access != Access::Public {
         let caller = Caller::authenticate(&app, &parts, access).await?;
         parts.extensions.insert(caller);
+        ledger_id = identity::check(&app, &parts.headers).await?;
     }
     // A request to a private server does not show that workers can reach the other servers.
     if access == super::robots::ROBOT && app.config.private.is_none() {
         app.ledger.note_request();
     }
-    Ok(next.run(Request::from_parts(parts, body)).await)
+    let mut response = next.run(Request::from_parts(parts, body)).await;
+    if let Some(id) = ledger_id {
+        response.headers_mut().insert(identity::HEADER, id);
+    }
+    Ok(response)
 }

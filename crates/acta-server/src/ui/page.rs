@@ -30,21 +30,13 @@ pub(super) struct Page {
     caller: Option<Caller>,
     /// The queue that the page is about, if it is about one.
     queue: Option<Namespace>,
-    /// The server needs no token, and requests have come through a proxy.
-    pub(super) is_exposed: bool,
 }
 
 impl Page {
     fn new(uri: &Uri, caller: Option<Caller>) -> Self {
         let depth = uri.path().matches('/').count().saturating_sub(1);
         let root = if depth == 0 { ".".into() } else { vec![".."; depth].join("/") };
-        Self {
-            root,
-            section: uri.path().split('/').nth(2).unwrap_or_default().into(),
-            caller,
-            queue: None,
-            is_exposed: false,
-        }
+        Self { root, section: uri.path().split('/').nth(2).unwrap_or_default().into(), caller, queue: None }
     }
 
     pub(super) fn is_in(&self, section: &str) -> bool {
@@ -86,8 +78,7 @@ impl FromRequestParts<Arc<App>> for Page {
 
     async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Problem> {
         let caller = Caller::from_request_parts(request, app).await?;
-        let is_exposed = caller.token.is_none() && app.is_behind_proxy.get().is_some();
-        Ok(Self { is_exposed, ..Self::new(&request.uri, Some(caller)) })
+        Ok(Self::new(&request.uri, Some(caller)))
     }
 }
 
@@ -112,6 +103,8 @@ struct SignInPage<'a> {
     /// The page to show afterwards, unless this one reports a failed sign-in.
     wanted: Option<&'a str>,
     detail: &'a str,
+    /// Whether the server has printed a link that signs its owner in.
+    has_link: bool,
 }
 
 /// Turns a problem into a page for clients that ask for HTML. The sign-in form keeps the requested URL.
@@ -129,7 +122,7 @@ pub(super) async fn show_problems(State(app): AppState, request: Request, next: 
     let wanted = uri.path_and_query().map(PathAndQuery::as_str).filter(|path| path.starts_with("/ui"));
     let html = if status == StatusCode::UNAUTHORIZED || wanted.is_none() {
         let url = app.config.sign_in.as_ref().map(|sign_in| sign_in.url.as_str());
-        render(&SignInPage { page, url, wanted, detail })
+        render(&SignInPage { page, url, wanted, detail, has_link: app.admits_owner() })
     } else {
         render(&ErrorPage { page, status, detail })
     };

@@ -15,8 +15,8 @@ use crate::problem::Problem;
 /// Stores the request's bearer token in the cookie.
 pub(super) async fn sign_in(State(app): AppState, request: Parts) -> Result<Response, Problem> {
     let secret = header(&request.headers, "authorization").and_then(|value| value.strip_prefix("Bearer "));
-    let token = Caller::of_secret(&app, secret, Access::READ).await?.token;
-    set_cookie(&request, token.and(secret))
+    let caller = Caller::of_secret(&app, secret, Access::READ).await?;
+    set_cookie(&request, secret.filter(|_| !caller.is_anonymous()))
 }
 
 pub(super) async fn sign_out(State(app): AppState, request: Parts) -> Result<Response, Problem> {

@@ -1,6 +1,10 @@
 //! Support for the Orchestrator's server and command line beyond [`crate::ops`]. It is not for applications, and may
 //! change in any release.
 
+#[cfg(all(feature = "sqlite", feature = "file", feature = "postgres"))]
+mod outboxes;
+#[cfg(all(feature = "sqlite", feature = "file", feature = "postgres"))]
+pub mod private;
 pub mod test_clock;
 pub mod text;
 
@@ -10,9 +14,8 @@ pub use crate::access::sessions;
 pub use crate::access::tokens;
 pub use crate::encryption::{misfit, undecrypted};
 pub use crate::freezes::FreezeWatch;
+pub use crate::identity::ledger_id;
 pub use crate::maintenance::admission;
-#[cfg(all(feature = "sqlite", feature = "file", feature = "postgres"))]
-pub use crate::maintenance::private;
 pub use crate::ops::alerts::notifications;
 pub use crate::ops::caller_ops::CallerOps;
 pub use crate::ops::claims::ahead::Obstacle;
@@ -25,6 +28,7 @@ pub use crate::ops::jobs::{phases, timeline};
 pub use crate::ops::remote::api as remote;
 pub use crate::ops::replacing::{CHOOSE_STEPS, Cell, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, SheetRow, TAKE_AS_WRITTEN};
 pub use crate::schema::Schema;
+pub use crate::signs::private_folders;
 pub use crate::stop_signals::{listen as record_stop_signals, was_sent as was_sent_stop_signal};
 pub use acta_core::internal::sha256;
 use acta_core::{Error, Result};

@@ -4,9 +4,6 @@
 #[doc(hidden)]
 pub mod admission;
 pub(crate) mod contact;
-#[cfg(all(feature = "sqlite", feature = "file", feature = "postgres"))]
-#[doc(hidden)]
-pub mod private;
 pub(crate) mod pruning;
 
 use std::collections::VecDeque;

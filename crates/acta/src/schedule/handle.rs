@@ -2,9 +2,9 @@
 
 use acta_core::{Result, Timestamp};
 
-use super::ScheduleStatus;
 use super::clock::LedgerClock;
 use super::status::{REMOVED, SCHEDULES};
+use super::{Schedule, ScheduleStatus};
 use crate::Ledger;
 use crate::access::grants::{Right, Scope};
 use crate::ops::CallerOps;
@@ -106,6 +106,11 @@ impl CallerOps<'_> {
         let mut schedules = SCHEDULES.values(&self.ledger).await?;
         schedules.retain(|status| self.rights.sees(&status.schedule.queue));
         Ok(schedules)
+    }
+
+    pub(crate) async fn store_schedule(&self, schedule: Box<Schedule>) -> Result<ScheduleStatus> {
+        self.rights.require(Right::Add, Scope::Queue(&schedule.queue))?;
+        self.ledger.store_schedule_here(*schedule).await
     }
 
     pub(crate) async fn change_schedule(&self, name: String, change: ScheduleChange) -> Result<ScheduleStatus> {

@@ -22,9 +22,13 @@ impl Ledger {
     ///
     /// Repeating the call changes nothing, and a paused schedule stays paused. The options of its definition apply only
     /// to its own jobs. It cannot replace a scheduler's own schedule, or one of another queue.
-    pub async fn store_schedule(&self, schedule: Schedule) -> Result<ScheduleStatus> {
-        let mut schedule = schedule.checked()?;
+    pub async fn store_schedule(&self, mut schedule: Schedule) -> Result<ScheduleStatus> {
         self.encryption().encrypt_payload(&mut schedule.payload)?;
+        self.perform().store_schedule(Box::new(schedule)).await
+    }
+
+    pub(super) async fn store_schedule_here(&self, schedule: Schedule) -> Result<ScheduleStatus> {
+        let schedule = schedule.checked()?;
         check(&schedule)?;
         schedule.check_under(&self.policy(&schedule.queue).await?.0)?;
         self.require(Some(STORED_SCHEDULES)).await?;

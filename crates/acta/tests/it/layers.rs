@@ -7,7 +7,7 @@ const USERS: [(&[&str], &[&str]); 5] = [
     (&["testing"], &[]),
     (&["worker", "Worker", "HealthProbe"], &["testing"]),
     (&["handler"], &["worker", "testing", "internal"]),
-    (&["outbox"], &["compat"]),
+    (&["outbox"], &["compat", "internal"]),
     (&["compat"], &["outbox"]),
 ];
 

@@ -60,7 +60,7 @@ pub(crate) struct Args {
     #[arg(long, global = true, help_heading = "Global options", env = "TS_QUEUE_PROVIDER", value_name = "PROVIDER")]
     pub(crate) provider: Option<String>,
 
-    /// Connection URL for --provider postgres, as `postgres://USER:PASSWORD@HOST/DATABASE`
+    /// A PostgreSQL ledger, as `postgres://USER:PASSWORD@HOST/DATABASE`
     #[arg(
         long,
         global = true,
@@ -295,6 +295,19 @@ impl Command {
     /// Whether it needs more than one thread.
     pub(crate) fn is_server(&self) -> bool {
         matches!(self, Self::Serve(_) | Self::Demo(_))
+    }
+
+    /// Whether it opens the configured ledger, or shows which one that is.
+    pub(crate) fn uses_ledger(&self) -> bool {
+        !matches!(
+            self,
+            Self::Init(_)
+                | Self::PrivateServer
+                | Self::Demo(_)
+                | Self::Outbox(OutboxCommand::Ddl(_))
+                | Self::Completions { .. }
+                | Self::Man { .. }
+        )
     }
 
     /// Its name, if it cannot work through a server.

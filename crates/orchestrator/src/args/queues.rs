@@ -90,7 +90,7 @@ pub(crate) struct QueueSetArgs {
     #[arg(long, value_name = "DURATION")]
     pub(crate) lease: Option<Span>,
 
-    /// How long finished jobs are kept
+    /// How long finished jobs are kept, including open failures, which otherwise stay
     #[arg(long, value_name = "DURATION")]
     pub(crate) retention: Option<Span>,
 

@@ -21,7 +21,7 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(crate) jobdefs: Vec<PathBuf>,
 
-    /// Treat every local caller as an operator, although the ledger has had tokens; all must be revoked
+    /// Treat every local caller as an operator while the ledger has no tokens
     #[arg(long, conflicts_with = "no_api")]
     pub(crate) allow_anonymous: bool,
 

@@ -4,6 +4,7 @@ mod act;
 mod activity;
 mod attachments;
 mod attention;
+pub(crate) mod bare_names;
 mod buildout;
 mod config;
 mod confirm;
@@ -36,7 +37,7 @@ mod workflow;
 use acta::Ledger;
 use acta::ops::{Amendment, JobAction, JobView, Queue, QueueSummary, SummaryOptions};
 use acta_core::store::{Action, JobUpdate, Outcome};
-use acta_core::{Error, JobId, Json, Name, Timestamp};
+use acta_core::{Error, JobId, Json, Name, Namespace, Timestamp};
 use anyhow::Result;
 
 use crate::args::{BuildoutCommand, Command, ConfigCommand, JobArgs, JobsCommand};
@@ -44,12 +45,19 @@ use crate::exit::{CliError, Exit, exit_of};
 use crate::printer::Printer;
 use crate::settings::Settings;
 
-pub(crate) async fn run(settings: &Settings, command: Command, printer: &mut Printer) -> Result<Exit> {
+/// `bare` are the queues that the command names without their kind.
+pub(crate) async fn run(
+    settings: &Settings,
+    command: Command,
+    bare: &[Namespace],
+    printer: &mut Printer,
+) -> Result<Exit> {
     if let Some((name, server)) = command.needs_ledger().zip(settings.server()) {
         let message = format!("`{name}` needs the ledger itself, and cannot work through the server {}", server.url);
         let hint = "run it on a machine that can open the ledger; --provider overrides a server that is set elsewhere";
         return Err(CliError::new(Exit::Usage, message).hint(hint).into());
     }
+    Box::pin(bare_names::refuse_namesakes(settings, &command, bare)).await?;
     match Box::pin(dispatch(settings, command, printer)).await {
         Err(error) => match queue_suggestion(settings, &error).await {
             Some(hint) => Err(CliError::new(Exit::NotFound, error.to_string()).hint(hint).into()),

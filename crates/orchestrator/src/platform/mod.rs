@@ -2,6 +2,8 @@
 
 #[cfg(unix)]
 mod descendants;
+#[cfg_attr(not(target_os = "linux"), path = "no_programs.rs")]
+pub(crate) mod programs;
 #[cfg_attr(unix, path = "unix.rs")]
 #[cfg_attr(windows, path = "windows.rs")]
 mod system;

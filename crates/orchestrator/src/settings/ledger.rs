@@ -12,7 +12,6 @@ use clap::parser::ValueSource;
 use super::{FILE, Origin, SettingsFile, with_home};
 use crate::args::{Args, Command};
 use crate::exit::{CliError, Exit};
-use crate::printer::Printer;
 use crate::remote::{self, ServerSettings};
 
 pub(super) enum Place {
@@ -27,7 +26,7 @@ pub(super) struct Choice {
     pub(super) origins: Vec<(&'static str, String, Origin)>,
 }
 
-pub(super) fn choose(file: &SettingsFile, args: &Args, matches: &ArgMatches, printer: &Printer) -> Result<Choice> {
+pub(super) fn choose(file: &SettingsFile, args: &Args, matches: &ArgMatches) -> Result<Choice> {
     let given = |name| match matches.value_source(name) {
         Some(ValueSource::EnvVariable) => Origin::Environment,
         _ => Origin::Flag,
@@ -38,51 +37,54 @@ pub(super) fn choose(file: &SettingsFile, args: &Args, matches: &ArgMatches, pri
         (None, None) => (PathBuf::from(".orchestrator"), Origin::Default),
     };
     let mut origins = vec![("root", root.display().to_string(), root_from)];
-    if let Some(address) = of_application(args, given, printer)? {
+    if !args.command.uses_ledger() {
+        return Ok(Choice { place: Place::Ledger(Address::Sqlite(root.join("acta.db"))), root, origins });
+    }
+    let application = of_application(args, given)?;
+    if let Some(Application::Ledger(address)) = application {
         let provider = address.to_string().split(':').next().unwrap_or_default().to_owned();
         origins.push(("provider", provider, Origin::Environment));
         origins.push(("ledger", address.to_string(), Origin::Environment));
         return Ok(Choice { root, place: Place::Ledger(address), origins });
     }
-    let explicit = args.provider.as_ref().filter(|provider| !provider.is_empty());
-    let (provider, provider_from) = match (explicit, &file.provider) {
-        (Some(provider), _) => (provider.clone(), given("provider")),
-        (None, Some(provider)) => (provider.clone(), Origin::File),
-        (None, None) => ("sqlite".to_owned(), Origin::Default),
+    let (provider, provider_from) = match (set(args.provider.as_ref()), &file.provider) {
+        (Some(provider), _) => (provider.as_str(), given("provider")),
+        (None, Some(provider)) => (provider.as_str(), Origin::File),
+        (None, None) => ("sqlite", Origin::Default),
     };
-    if let Some((server, from)) = server_of(args, file, given, provider_from)? {
+    let (database, database_from) =
+        match (set(args.database_url.as_ref()).map(|url| (url, given("database_url"))), &file.database_url) {
+            (None, Some(url)) => (Some(url), Origin::File),
+            // The variable is often the application's own, so it counts only with a provider.
+            (Some((_, Origin::Environment)), Some(url)) if provider_from == Origin::Default => {
+                (Some(url), Origin::File)
+            }
+            (Some((url, from)), _) => (Some(url), from),
+            (None, None) => (None, Origin::Default),
+        };
+    let server = match (set(args.server.as_ref()), &application, &file.server) {
+        (Some(url), ..) => Some((url, given("server"))),
+        (None, Some(Application::Server(url)), _) => Some((url, Origin::Environment)),
+        (None, _, url) => url.as_ref().map(|url| (url, Origin::File)),
+    };
+    if let Some((url, from)) = server.filter(|(_, from)| *from <= provider_from) {
+        let server = server_at(url, from, args, file, given)?;
         origins.push(("server", server.url.clone(), from));
         return Ok(Choice { root, place: Place::Server(server), origins });
     }
-    let explicit = args.database_url.as_ref().filter(|url| !url.is_empty());
-    let (database, database_from) = match (explicit, &file.database_url) {
-        (Some(url), _) => (Some(url), given("database_url")),
-        (None, Some(url)) => (Some(url), Origin::File),
-        (None, None) => (None, Origin::Default),
+    let (provider, provider_from) = match (database_from, provider_from) {
+        (Origin::Flag, Origin::Flag) if provider != "postgres" => {
+            return Err(two_ledgers(&format!("--provider {}", acta_store::redacted(provider)), "--database-url"));
+        }
+        (Origin::Flag, _) | (Origin::File, Origin::Default) => ("postgres", database_from),
+        _ => (provider, provider_from),
     };
-    let address = of_provider(&provider, database, &root)?;
-    // An explicit provider overrides a URL from the environment or the file without a warning.
-    if database.is_some()
-        && provider != "postgres"
-        && (provider_from == Origin::Default || database_from == Origin::Flag)
-    {
-        printer.complain(&format!(
-            "warning: ignoring the database URL ({}) and using {address}; add --provider postgres to use the URL",
-            database_from.word()
-        ));
-    }
-    if root_from == Origin::Default
-        && provider != "postgres"
-        && !matches!(args.command, Command::Init(_) | Command::Demo(_) | Command::Completions { .. })
-        && let Some(project) = enclosing_project(&root)
-    {
-        printer.complain(&format!(
-            "warning: this folder does not share the ledger of {}; run the command there to use that one",
-            project.display()
-        ));
+    let address = of_provider(provider, database, &root)?;
+    if provider_from == Origin::Default && root_from != Origin::Flag && !root.join("acta.db").exists() {
+        refuse_other_candidates(database, (root_from == Origin::Default).then_some(&root))?;
     }
     let ledger_from = if provider == "postgres" { database_from } else { Origin::Default };
-    origins.extend([("provider", provider, provider_from), ("ledger", address.to_string(), ledger_from)]);
+    origins.extend([("provider", provider.into(), provider_from), ("ledger", address.to_string(), ledger_from)]);
     Ok(Choice { root, place: Place::Ledger(address), origins })
 }
 
@@ -102,34 +104,88 @@ fn of_provider(provider: &str, database_url: Option<&String>, root: &Path) -> Re
     }
 }
 
-/// The ledger that the clients use, if `ACTA_URL` is a database URL and no flag or variable names another.
-fn of_application(args: &Args, given: impl Fn(&'static str) -> Origin, printer: &Printer) -> Result<Option<Address>> {
+/// An empty value counts as unset.
+fn set(value: Option<&String>) -> Option<&String> {
+    value.filter(|value| !value.is_empty())
+}
+
+fn two_ledgers(one: &str, other: &str) -> anyhow::Error {
+    let hint = "remove one of them, or choose with --provider or --server, which override the environment";
+    CliError::new(Exit::Usage, format!("{one} and {other} name two ledgers")).hint(hint).into()
+}
+
+/// Before a command uses a new SQLite ledger that no setting has chosen: refuses if the user may mean another.
+fn refuse_other_candidates(database_url: Option<&String>, default_root: Option<&Path>) -> Result<()> {
+    let (doubt, remedy) = if database_url.is_some_and(|url| url.starts_with("postgres")) {
+        ("DATABASE_URL is set".into(), "add --provider postgres to use that")
+    } else if let Some(project) = default_root.and_then(enclosing_project) {
+        (format!("{} has one", project.display()), "run the command there to use that")
+    } else {
+        return Ok(());
+    };
+    let hint = format!("{remedy}, or add --provider sqlite to start one in this folder");
+    Err(CliError::new(Exit::Usage, format!("this folder has no ledger, but {doubt}")).hint(hint).into())
+}
+
+/// What the clients use.
+enum Application {
+    Ledger(Address),
+    Server(String),
+}
+
+/// What `ACTA_URL` names, unless a flag overrides it.
+fn of_application(args: &Args, given: impl Fn(&'static str) -> Origin) -> Result<Option<Application>> {
     let url = std::env::var("ACTA_URL").unwrap_or_default();
-    let scheme = url.split_once(':').and_then(|(scheme, _)| scheme.split('+').next());
-    if !matches!(scheme, Some("sqlite" | "file" | "postgres" | "postgresql")) {
-        if !url.is_empty() && !matches!(scheme, Some("http" | "https")) {
-            printer.complain("warning: ignoring ACTA_URL, which does not start with sqlite:, file: or postgres://");
-        }
-        return Ok(None);
-    }
-    let is_set = |value: &Option<String>| value.as_ref().is_some_and(|value| !value.is_empty());
-    // `DATABASE_URL` is not among them, because it is usually the application's own.
-    let rivals = [
-        (is_set(&args.provider), "provider", "TS_QUEUE_PROVIDER"),
-        (is_set(&args.server), "server", "ORCHESTRATOR_SERVER"),
-        (args.root.is_some(), "root", "ORCHESTRATOR_ROOT"),
+    let (provider, server) = (set(args.provider.as_ref()), set(args.server.as_ref()));
+    let settings = [
+        ("provider", provider.is_some()),
+        ("server", server.is_some()),
+        ("database_url", args.database_url.is_some()),
+        // A worker finds its jobdefs there.
+        ("root", args.root.is_some() && !(is_server_url(&url) && matches!(args.command, Command::Worker(_)))),
     ];
-    let rivals: Vec<_> = rivals.into_iter().filter(|(is_set, ..)| *is_set).collect();
-    let has_flag = rivals.iter().any(|(_, name, _)| given(name) == Origin::Flag)
-        || (args.database_url.is_some() && given("database_url") == Origin::Flag);
-    if has_flag {
+    let has_flag = settings.iter().any(|(name, is_set)| *is_set && given(name) == Origin::Flag);
+    if url.is_empty() || has_flag {
         return Ok(None);
-    } else if let Some((_, _, variable)) = rivals.first() {
-        printer.complain(&format!("warning: ignoring ACTA_URL, because {variable} is set too; unset one of them"));
-        return Ok(None);
+    } else if is_server_url(&url) {
+        // These commands run beside that server, often in a shell that is set up for its clients.
+        if args.command.needs_ledger().is_some() && !matches!(args.command, Command::Run(_) | Command::Drain(_)) {
+            return Ok(None);
+        } else if provider.is_some() {
+            return Err(two_ledgers("ACTA_URL", "TS_QUEUE_PROVIDER"));
+        } else if server.is_some_and(|server| server.trim_end_matches('/') != url.trim_end_matches('/')) {
+            return Err(two_ledgers("ACTA_URL", "ORCHESTRATOR_SERVER"));
+        }
+        return Ok(Some(Application::Server(url)));
     }
     let address = private::address(&url, Path::new(""));
-    Ok(Some(address.map_err(|error| CliError::new(Exit::Usage, format!("ACTA_URL: {error}")))?))
+    let address = address.map_err(|error| CliError::new(Exit::Usage, format!("ACTA_URL: {error}")))?;
+    if server.is_some() {
+        return Err(two_ledgers("ACTA_URL", "ORCHESTRATOR_SERVER"));
+    } else if provider.is_some() || args.root.is_some() {
+        let root = args.root.as_deref().map_or_else(|| ".orchestrator".into(), with_home);
+        let other = of_provider(provider.map_or("sqlite", String::as_str), set(args.database_url.as_ref()), &root);
+        if !other.is_ok_and(|other| is_same(&other, &address)) {
+            return Err(two_ledgers(
+                "ACTA_URL",
+                if provider.is_some() { "TS_QUEUE_PROVIDER" } else { "ORCHESTRATOR_ROOT" },
+            ));
+        }
+    }
+    Ok(Some(Application::Ledger(address)))
+}
+
+fn is_server_url(url: &str) -> bool {
+    url.starts_with("http://") || url.starts_with("https://")
+}
+
+fn is_same(one: &Address, other: &Address) -> bool {
+    match (one, other) {
+        (Address::Sqlite(a), Address::Sqlite(b)) | (Address::File(a), Address::File(b)) => {
+            std::path::absolute(a).ok() == std::path::absolute(b).ok() || one.place() == other.place()
+        }
+        _ => one.to_string() == other.to_string(),
+    }
 }
 
 /// A variable's value for a job's program. That runs in another folder, where a relative path names another ledger.
@@ -151,24 +207,16 @@ fn enclosing_project(root: &Path) -> Option<PathBuf> {
     (nearest != here).then(|| nearest.to_owned())
 }
 
-/// The server and its origin, unless the provider's origin takes precedence. An empty value counts as unset.
-fn server_of(
+fn server_at(
+    url: &str,
+    from: Origin,
     args: &Args,
     file: &SettingsFile,
     given: impl Fn(&'static str) -> Origin,
-    provider_from: Origin,
-) -> Result<Option<(ServerSettings, Origin)>> {
-    let (url, from) = match (args.server.as_ref().filter(|url| !url.is_empty()), &file.server) {
-        (Some(url), _) => (url, given("server")),
-        (None, Some(url)) => (url, Origin::File),
-        (None, None) => return Ok(None),
-    };
-    if provider_from < from {
-        return Ok(None);
-    }
+) -> Result<ServerSettings> {
     // A worker may pass `--root` with a server, because it finds its jobdefs there.
     let local = [
-        ("--provider", provider_from == Origin::Flag),
+        ("--provider", set(args.provider.as_ref()).is_some() && given("provider") == Origin::Flag),
         ("--database-url", args.database_url.is_some() && given("database_url") == Origin::Flag),
         ("--root", args.root.is_some() && given("root") == Origin::Flag && !matches!(args.command, Command::Worker(_))),
     ];
@@ -181,11 +229,10 @@ fn server_of(
         flag.as_ref().filter(|path| !path.is_empty()).map(Path::new).or(in_file.as_deref()).map(with_home)
     };
     let wait = args.server_wait.as_deref().filter(|wait| !wait.is_empty()).unwrap_or("30s");
-    let server = ServerSettings {
+    Ok(ServerSettings {
         url: remote::base_url(url)?,
         token_file: path(&args.token_file, &file.token_file),
         ca_file: path(&args.ca_file, &file.ca_file),
         patience: wait.parse::<acta_core::Span>()?.to_std(),
-    };
-    Ok(Some((server, from)))
+    })
 }

@@ -83,18 +83,17 @@ fn assert_password_is_hidden(fixture: &Fixture, url: &str) {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn an_ignored_database_url_gets_a_warning() {
+fn a_database_url_chooses_postgresql_unless_it_may_be_the_applications_own() {
     let fixture = Fixture::on("postgres");
     let run = |arguments: &[&str]| ended(fixture.command(arguments).env_remove("TS_QUEUE_PROVIDER").output().unwrap());
-    for ended in [run(&["migrate", "--database-url", &fixture.database_url().unwrap()]), run(&["migrate"])] {
-        assert!(ended.code == Some(0) && ended.err.contains("add --provider postgres"), "{ended:?}");
-    }
-    assert!(fixture.path().join("root/acta.db").exists());
+    let url = fixture.database_url().unwrap();
+    assert_eq!(run(&["jobs", "add", "--queue", "jobs/mail", "--payload", "1", "--database-url", &url]).code, Some(0));
+    assert!(fixture.jobs().len() == 1 && !fixture.path().join("root/acta.db").exists());
     assert_eq!(run(&["migrate", "--provider", "sqlite"]).err, "");
 }
 
 #[test]
-fn a_database_url_of_the_clients_names_the_ledger_unless_a_flag_or_a_variable_names_another() {
+fn a_database_url_of_the_clients_names_the_ledger_unless_a_flag_names_another() {
     let fixture = Fixture::on("sqlite");
     fixture.write("orchestrator.toml", "provider = 'file'");
     let show = |url: &str, flags: &[&str], variables: &[(&str, &str)]| {
@@ -105,7 +104,7 @@ fn a_database_url_of_the_clients_names_the_ledger_unless_a_flag_or_a_variable_na
     for (url, ledger) in [
         ("sqlite:shop.db", "sqlite:shop.db"),
         ("postgresql+psycopg://u:zq@h/shop", "postgres://h:5432/shop"),
-        ("http://127.0.0.1:7878", "file:.orchestrator"),
+        ("http://127.0.0.1:7878", "http://127.0.0.1:7878"),
     ] {
         let ended = show(url, &[], &[]);
         assert!(ended.out.contains(ledger) && !ended.out.contains("zq") && ended.err.is_empty(), "{ended:?}");
@@ -113,9 +112,12 @@ fn a_database_url_of_the_clients_names_the_ledger_unless_a_flag_or_a_variable_na
     let by_flag = show("sqlite:shop.db", &["--root", "other"], &[]);
     assert!(by_flag.out.contains("file:other") && by_flag.err.is_empty(), "{by_flag:?}");
     let by_variable = show("sqlite:shop.db", &[], &[("ORCHESTRATOR_ROOT", "other")]);
-    assert!(by_variable.out.contains("file:other") && by_variable.err.contains("ignoring ACTA_URL"), "{by_variable:?}");
+    assert!(by_variable.code == Some(2) && by_variable.err.contains("two ledgers"), "{by_variable:?}");
     let misspelt = show("postgress://u:zq@h/shop", &[], &[]);
-    assert!(misspelt.err.contains("ignoring ACTA_URL") && !misspelt.err.contains("zq"), "{misspelt:?}");
+    assert!(
+        misspelt.code == Some(2) && misspelt.err.contains("ACTA_URL") && !misspelt.err.contains("zq"),
+        "{misspelt:?}"
+    );
     let wrong = show("sqlite:///shop.db", &[], &[]);
     assert!(wrong.code == Some(2) && wrong.err.contains("ACTA_URL"), "{wrong:?}");
 }

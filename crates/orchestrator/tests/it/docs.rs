@@ -4,7 +4,6 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::common::{Fixture, PROVIDERS, ended, repository};
-use crate::server::Served;
 
 const ALSO_ON_EVERY_PROVIDER: [&str; 2] = ["docs/reference/on-failure-jobs.md", "tests/inputs/recipes.md"];
 
@@ -124,9 +123,9 @@ fn the_invoice_example_prints_what_its_readme_shows() {
 #[ignore = "needs curl and jq"]
 fn the_server_guide_runs() {
     let fixture = Fixture::on("sqlite");
-    let server = Served::start(&fixture, &["--json"]);
-    let url = server.url.as_str();
-    check_page("docs/operations/server.md", fixture.path(), &[("ACTA_URL", url), ("ORCHESTRATOR_ROOT", "root")]);
+    let (server, secret) = crate::server::owner::closed(&fixture);
+    let variables = [("ACTA_URL", server.url.as_str()), ("ACTA_TOKEN", &secret), ("ORCHESTRATOR_ROOT", "root")];
+    check_page("docs/operations/server.md", fixture.path(), &variables);
 }
 
 #[test]

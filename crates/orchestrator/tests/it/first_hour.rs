@@ -72,7 +72,7 @@ fn a_row_is_imported_run_and_found_by_its_key() {
         refused(&fixture, "jobs logs INV-20261", 5, &format!("{} (ready in jobs/other)", other.trim()));
         assert!(fixture.ok("jobs logs INV-20261 --queue transactions/inv").contains("done"));
         refused(&fixture, "jobs cancel INV-20261", 5, "several jobs have the key");
-        refused(&fixture, &format!("jobs cancel {} --queue inv", other.trim()), 2, "is in jobs/other");
+        refused(&fixture, &format!("jobs cancel {} --queue transactions/inv", other.trim()), 2, "is in jobs/other");
         fixture.ok("jobs cancel INV-20261 --queue other");
         fixture.ok("jobs add --queue other.on-failure --key 2026/8");
         fixture.ok("jobs add --queue other --key 2026/8");
@@ -97,7 +97,9 @@ fn a_queue_is_named_by_position_and_its_namesake_is_pointed_out() {
         fixture.ok("queues pause transactions/inv");
         let shown = fixture.json("queues show transactions/inv").remove(0);
         assert!(shown["paused"] == true && shown["settings"]["maxAttempts"] == 4, "{shown}");
-        for line in ["jobs add --queue inv", "queues set inv", "limits set a --queue inv --concurrency 1"] {
+        for line in
+            ["jobs add --queue jobs/inv", "queues set jobs/inv", "limits set a --queue jobs/inv --concurrency 1"]
+        {
             assert!(
                 run(&fixture, line).err.contains("warning: jobs/inv is a new queue; did you mean transactions/inv?")
             );
@@ -183,13 +185,11 @@ fn workers_and_drains_of_a_server_are_listed() {
 }
 
 #[test]
-fn a_missing_name_and_an_ignored_setting_are_pointed_out() {
+fn a_missing_name_is_pointed_out() {
     let fixture = Fixture::on("sqlite");
-    fixture.shell("true", "");
     assert!(run(&fixture, "jobs add --queue work").err.contains("the job has no name"));
-    fixture.ok("queues set work --job-name work --max-attempts 3");
+    fixture.ok("queues set work --job-name work");
     assert_eq!(run(&fixture, "jobs add --queue work").err, "");
-    assert!(run(&fixture, "worker --jobdefs job.json --once").err.contains("one attempt, not the queue's 3"));
 }
 
 #[test]
@@ -210,9 +210,10 @@ fn wrong_guesses_are_answered() {
     refused(&fixture, "jobs restart k", 5, "`jobs run-now`");
     refused(&fixture, "jobs retry k", 0, "is scheduled, and nothing in its workflow has failed");
     fixture.ok("init spreadsheet");
-    for (folder, warns) in [(".", false), ("jobdefs", true)] {
+    for (folder, is_refused) in [(".", false), ("jobdefs", true)] {
         let mut command = fixture.command(&["jobs", "list"]);
+        command.env_remove("TS_QUEUE_PROVIDER");
         let output = command.env_remove("ORCHESTRATOR_ROOT").current_dir(fixture.path().join(folder)).output().unwrap();
-        assert_eq!(String::from_utf8(output.stderr).unwrap().contains("does not share the ledger"), warns);
+        assert_eq!(String::from_utf8(output.stderr).unwrap().contains("run the command there"), is_refused);
     }
 }

@@ -13,7 +13,6 @@ use serde_json::value::RawValue;
 
 use super::Performer;
 use super::declare::calls;
-use crate::ScheduleStatus;
 use crate::access::grants::Scope;
 use crate::ops::claims::workers::Troubles;
 use crate::ops::imports::SourceFile;
@@ -23,6 +22,7 @@ use crate::ops::{
     AddOutcome, AddPreview, Added, Author, BulkOutcome, CallerOps, Change, ClaimRequest, Conflict, EmptyDetails,
     Exported, Import, ImportMapping, ImportTable, JobAction, SkippedRow,
 };
+use crate::{Schedule, ScheduleStatus};
 
 /// How long a server keeps a [`Call::Changed`] waiting.
 pub(super) const WATCH: Duration = Duration::from_secs(20);
@@ -49,6 +49,7 @@ calls! {
         ApplyRetention: apply_retention(queue: Namespace) -> ();
         Delete: delete(queue: Namespace, force: bool) -> ();
         ChangeSchedule: change_schedule(name: String, change: ScheduleChange) -> ScheduleStatus;
+        StoreSchedule: store_schedule(schedule: Box<Schedule>) -> ScheduleStatus;
         Schedules: schedules() -> Vec<ScheduleStatus>;
         Explain: explain(id: JobId) -> Diagnosis;
         Leftovers: leftovers(queue: Namespace, names: Option<Vec<Name>>) -> Vec<String>;
@@ -234,7 +235,7 @@ pub(super) fn unframe<T: Wire>(message: &[u8]) -> Result<(T, &[u8])> {
     Ok((T::decode(value.get())?, &message[values.byte_offset()..]))
 }
 
-wire_by_serde!(Conflict, Import, ImportMapping, ImportTable, OpenConflicts, ScheduleStatus);
+wire_by_serde!(Conflict, Import, ImportMapping, ImportTable, OpenConflicts, Schedule, ScheduleStatus);
 
 wire_structs! {
     Author { actor, reason }

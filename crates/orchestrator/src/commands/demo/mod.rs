@@ -65,7 +65,7 @@ fn serve_args(listen: SocketAddr) -> ServeArgs {
     ServeArgs {
         listen,
         jobdefs: Vec::new(),
-        allow_anonymous: false,
+        allow_anonymous: true,
         robots: 0,
         outbox: Vec::new(),
         tls_cert: None,

@@ -17,6 +17,7 @@ use super::certificates::Certificates;
 use super::stalls::{Acceptor, STALL_TIMEOUT};
 use crate::args::ServeArgs;
 use crate::exit::{CliError, Exit};
+use crate::owner_secret::OwnerSecret;
 
 const ADDRESS_TAKEN: &str = "if another orchestrator runs there, your clients are using its ledger; stop it, or choose \
     another address with --listen and put that into ACTA_URL";
@@ -30,7 +31,9 @@ pub(super) struct Listener {
     socket: TcpListener,
     tls: Option<Certificates>,
     allows_anonymous: bool,
-    has_had_tokens: bool,
+    /// Whether it is open although the ledger has had tokens.
+    is_reopened: bool,
+    secret: Option<OwnerSecret>,
 }
 
 impl Listener {
@@ -45,10 +48,6 @@ impl Listener {
         }
         tokens::note_restore(ledger).await?;
         let (address, has_tokens) = (args.listen, !tokens::list(ledger).await?.is_empty());
-        if has_tokens && args.allow_anonymous {
-            let error = CliError::new(Exit::Usage, "--allow-anonymous needs a ledger without tokens");
-            return Err(error.hint("remove the flag, or revoke those that `orchestrator tokens list` shows").into());
-        }
         if !address.ip().is_loopback() && !has_tokens && !has_sign_in {
             let hint = format!("create one with {CREATE_TOKEN}");
             return Err(CliError::new(Exit::Usage, format!("refusing to listen on {address} without tokens"))
@@ -76,26 +75,38 @@ impl Listener {
                 },
             )
         })?;
-        let has_had_tokens = has_tokens || tokens::find_revocations(ledger).await?;
-        let allows_anonymous = args.allow_anonymous || !has_had_tokens;
+        let allows_anonymous = args.allow_anonymous && !has_tokens;
         if allows_anonymous {
             tracing::warn!("this server is open: every local caller is an operator; {CREATE_TOKEN} closes it");
-        } else if !has_tokens && !has_sign_in {
-            tracing::warn!(
-                "there is no [sign_in] and all tokens are revoked, so requests are refused; run {CREATE_TOKEN}, or serve with --allow-anonymous"
-            );
         }
-        Ok(Self { socket: socket.into_std()?, tls, allows_anonymous, has_had_tokens })
+        let is_reopened = allows_anonymous && tokens::find_revocations(ledger).await?;
+        let needs_secret = !(allows_anonymous || has_tokens || has_sign_in);
+        let secret = needs_secret.then(|| OwnerSecret::publish(socket.local_addr()?)).transpose()?;
+        Ok(Self { socket: socket.into_std()?, tls, allows_anonymous, is_reopened, secret })
     }
 
     pub(super) fn url(&self) -> Result<String> {
         Ok(format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.socket.local_addr()?))
     }
 
+    /// What its owner needs while the ledger has no tokens.
+    pub(super) fn secret(&self) -> Option<&str> {
+        self.secret.as_ref().map(OwnerSecret::text)
+    }
+
     /// Serves until `stop`, then gives open requests `grace` to finish.
     pub(super) async fn run(self, server: Server, stop: CancellationToken, grace: Duration) -> Result<()> {
-        let server = server.allow_anonymous(self.allows_anonymous).reopen_after_revocation(self.has_had_tokens);
-        serve(self.socket, self.tls, server.shutdown(stop.clone()).router(), stop, grace).await
+        let server = server.allow_anonymous(self.allows_anonymous).reopen_after_revocation(self.is_reopened);
+        let router = server.owner_secret(self.secret()).shutdown(stop.clone()).router();
+        // Withdraw the secret before the port is free for another user's listener.
+        let (secret, withdrawn) = (self.secret, CancellationToken::new());
+        let withdraw = async {
+            stop.cancelled().await;
+            drop(secret);
+            withdrawn.cancel();
+            Ok(())
+        };
+        tokio::try_join!(serve(self.socket, self.tls, router, withdrawn.clone(), grace), withdraw).map(drop)
     }
 }
 

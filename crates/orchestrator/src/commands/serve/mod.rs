@@ -69,10 +69,8 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
         None => settings.open_observed().await?,
     };
     let (mut scheduler, mut jobdefs) = (Scheduler::new(&ledger).with_stored(), Vec::new());
-    for (path, jobdef) in files {
-        let schedule =
-            jobdef.schedule().map_err(|error| CliError::new(Exit::Usage, format!("{}: {error}", path.display())))?;
-        scheduler = schedule.into_iter().fold(scheduler, Scheduler::schedule);
+    for (_, jobdef) in files {
+        scheduler = jobdef.schedule()?.into_iter().fold(scheduler, Scheduler::schedule);
         if !jobdef.handles_failures() {
             ledger.register(jobdef.definition()).await?;
         }
@@ -86,11 +84,16 @@ pub(crate) async fn serve(settings: &Settings, printer: &Printer, args: &ServeAr
     tasks.spawn(role.run(refused).err_into());
     if let Some(recorder) = recorder {
         let listener = listener::Listener::bind(&ledger, args, sign_in.is_some()).await?;
-        let url = listener.url()?;
+        let (url, secret) = (listener.url()?, listener.secret().map(str::to_owned));
         let server = api(&ledger, &jobdefs, &outboxes, recorder).test_clock(test_clock).sign_in(sign_in);
         let server = server.stopping(stop.clone());
         services.spawn(listener.run(server, close.clone(), grace));
-        printer.result(&serde_json::json!({ "url": url }), &format!("listening on {url}"))?;
+        let link = secret.map(|secret| format!("{url}/ui#token={secret}"));
+        printer.result(&serde_json::json!({ "url": url, "signIn": link }), &format!("listening on {url}"))?;
+        if let Some(link) = link.filter(|_| !printer.is_json()) {
+            // A script may have read the address, and closed the pipe.
+            let _ = printer.line(&format!("sign in at {link}"));
+        }
     }
     if !args.no_scheduler {
         tasks.spawn(scheduler.run(stopped()).err_into());

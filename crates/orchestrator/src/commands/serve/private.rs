@@ -7,8 +7,11 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use acta::outbox::{self, TableName};
 use acta_core::Error;
-use acta_server::private::PrivateServer;
+use acta_server::private::{PrivateServer, Setup};
+use acta_store::Address;
+use acta_store::internal::private;
 use anyhow::Result;
 use serde::Deserialize;
 use tokio::net::TcpListener;
@@ -17,6 +20,7 @@ use super::listener;
 use crate::background::{self, Stream};
 use crate::exit::{CliError, Exit};
 use crate::parent::Parent;
+use crate::platform::programs::Programs;
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
@@ -27,6 +31,32 @@ struct Request {
     /// Where a relative path starts.
     folder: PathBuf,
     release: String,
+    #[serde(default)]
+    outboxes: Vec<Outbox>,
+    /// The value of `ACTA_WORKER_MARK` in the programs that the client's handlers start.
+    mark: Option<String>,
+    /// The PEM certificates of the issuers that the client's runtime trusts.
+    authorities: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Outbox {
+    source: String,
+    table: String,
+}
+
+impl Request {
+    fn setup(&self) -> acta_core::Result<Setup> {
+        let open = |Outbox { source, table }: &Outbox| {
+            let file = source.starts_with("sqlite:").then(|| private::address(source, &self.folder)).transpose()?;
+            outbox::open(&file.as_ref().map_or_else(|| source.clone(), Address::to_string), &TableName::new(table)?)
+        };
+        Ok(Setup {
+            may_migrate: may_migrate()?,
+            address: private::address(&self.url, &self.folder)?,
+            outboxes: self.outboxes.iter().map(open).collect::<Result<_, _>>()?,
+        })
+    }
 }
 
 pub(crate) async fn private_server() -> Result<Exit> {
@@ -34,7 +64,7 @@ pub(crate) async fn private_server() -> Result<Exit> {
         || CliError::new(Exit::Usage, "only a client starts a private server").hint("use `orchestrator serve`");
     let (parent, mut line) = (Parent::adopt()?.ok_or_else(misuse)?, String::new());
     std::io::stdin().read_line(&mut line)?;
-    let request: Request = serde_json::from_str(&line).map_err(|_| misuse())?;
+    let mut request: Request = serde_json::from_str(&line).map_err(|_| misuse())?;
     if request.release != RELEASE {
         let binary = std::env::current_exe().unwrap_or_default();
         tracing::warn!(
@@ -43,11 +73,10 @@ pub(crate) async fn private_server() -> Result<Exit> {
             binary.display()
         );
     }
+    request.authorities.take().into_iter().for_each(private::trust);
+    let programs = Programs::of(parent.id(), request.mark.as_deref());
     let (ended, secret) = (parent.watch()?, acta::internal::random_hex::<24>()?);
-    let may_migrate = may_migrate();
-    let address =
-        may_migrate.clone().and_then(|_| acta_store::internal::private::address(&request.url, &request.folder));
-    let server = PrivateServer::new(address, may_migrate == Ok(true), &secret, ended.clone());
+    let server = PrivateServer::new(request.setup(), &secret, ended.clone());
     let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let ready = serde_json::json!({ "url": format!("http://{}", socket.local_addr()?), "token": secret });
     background::print(Stream::Out, ready.to_string());
@@ -57,7 +86,8 @@ pub(crate) async fn private_server() -> Result<Exit> {
         std::future::pending().await
     };
     tokio::select! {
-        result = server.run() => Ok(result.map(|()| Exit::Done)?),
+        result = server.run(programs.end()) => Ok(result.map(|()| Exit::Done)?),
+        never = programs.watch(|| server.has_workers()) => match never {},
         failure = serving => failure,
     }
 }

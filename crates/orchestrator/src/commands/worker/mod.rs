@@ -5,6 +5,7 @@
 pub(super) mod jobdefs;
 mod reporter;
 mod runner;
+mod schedules;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -46,15 +47,22 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
     }
     let queues: Vec<_> = weighted.iter().map(|(queue, _)| queue).collect();
     let queues = jobdefs::by_queue(printer, &files, &queues)?;
-    let mut interrupts = Interrupts::listen()?;
+    let (declared, mut interrupts) = (schedules::of(&queues)?, Interrupts::listen()?);
     let ledger = settings.open_as(Some(robot.clone())).await?;
     // Register before the first claim, which takes its lease from the definition.
     let registering = queues.iter().map(|(queue, jobdefs)| register(&ledger, queue, printer, jobdefs, waits));
-    tokio::select! {
+    let preparing = async {
+        side_by_side(settings, registering).try_collect::<()>().await?;
+        match settings.server() {
+            Some(_) => schedules::store(&ledger, declared, printer, waits).await.map(|()| None),
+            None => Ok(schedules::fire(&ledger, declared).await),
+        }
+    };
+    let scheduler = tokio::select! {
         biased;
-        registered = side_by_side(settings, registering).try_collect::<()>() => registered?,
+        scheduler = Box::pin(preparing) => scheduler?,
         () = interrupts.next(), if settings.server().is_some() => return Ok(Exit::Done),
-    }
+    };
     let (news, mut events) = mpsc::unbounded_channel();
     let kill = CancellationToken::new();
     let runner = Runner { robot: robot.clone(), ledger: ledger.clone(), kill: kill.clone(), news: news.clone() };
@@ -71,7 +79,7 @@ pub(crate) async fn worker(settings: &Settings, printer: &mut Printer, args: &Wo
         side_by_side(settings, queues.iter().map(|(queue, jobdefs)| unnamed_rows(&ledger, queue, printer, jobdefs)));
     let worker = unnamed.collect::<Vec<_>>().await.into_iter().flatten().fold(worker, Worker::taking_unnamed);
     let (shut_down, shutting_down) = oneshot::channel();
-    let mut running = pin!(worker.run(async { drop(shutting_down.await) }));
+    let mut running = pin!(schedules::beside(scheduler, worker.run(async { drop(shutting_down.await) })));
     let mut reporter = Reporter::new(printer, Arc::clone(settings.clock()));
     let mut shut_down = Some(shut_down);
     let mut give_up_at: Option<Instant> = None;
@@ -162,15 +170,6 @@ async fn register(
         }
     }
     let config = ledger.queue_at(queue).config().await.unwrap_or_default();
-    let is_overriding = |jobdef: &&Jobdef| !jobdef.handles_failures() && !config.jobdefs.contains_key(&jobdef.name);
-    for Jobdef { name, .. } in jobdefs.iter().filter(is_overriding).filter(|jobdef| jobdef.stated_attempts().is_none())
-    {
-        if let Some(attempts @ 2..) = config.max_attempts {
-            printer.complain(&format!(
-                "warning: {name} jobs get one attempt, not the queue's {attempts}; set maxAttempts in the jobdef"
-            ));
-        }
-    }
     for own in jobdefs.iter().filter_map(|jobdef| config.jobdefs.get(&jobdef.name)) {
         if differ(own.max_attempts, config.max_attempts)
             || differ(own.backoff, config.backoff)

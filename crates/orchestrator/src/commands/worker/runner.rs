@@ -93,7 +93,8 @@ impl Runner {
 /// A job without a name gets its queue's number of attempts, which may exceed the jobdef's. Each extra attempt repeats
 /// the last failure, and runs nothing.
 fn without_retry(jobdef: &Jobdef, job: &Job) -> Option<Failure> {
-    let is_spent = job.identity.name.is_none() && job.standing.attempts > jobdef.stated_attempts().unwrap_or(1);
+    let is_spent =
+        job.identity.name.is_none() && jobdef.stated_attempts().is_some_and(|most| job.standing.attempts > most);
     let exception = job.detail.exception.as_ref().filter(|_| is_spent)?.clone();
     Some(Failure { retry_after: Some(Span::from_millis(0)), ..exception.into() })
 }

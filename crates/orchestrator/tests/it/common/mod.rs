@@ -52,7 +52,7 @@ impl Fixture {
             return Self { server: Some(Served::start(&local, &["--robots", "0"])), ..local };
         }
         let database = (provider == "postgres").then(|| Database::new(Server::shared_url(), None));
-        Self { server: None, folder: tempfile::tempdir().unwrap(), provider, database }
+        Self { server: None, folder: private_folder(), provider, database }
     }
 
     /// Uses a database on the given PostgreSQL server.
@@ -188,6 +188,11 @@ impl Fixture {
 }
 
 /// Waits for a command that was started.
+/// Other users cannot read a ledger that a test copies into it.
+fn private_folder() -> tempfile::TempDir {
+    tempfile::Builder::new().permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700)).tempdir().unwrap()
+}
+
 pub(crate) fn wait(child: Child) -> Ended {
     ended(child.wait_with_output().unwrap())
 }

@@ -166,12 +166,13 @@ fn a_ledger_that_has_had_tokens_stays_closed() {
         let statuses = |server: &Served| {
             [&[][..], &[("authorization", &*revoked)]].map(|headers| server.send("GET /queues", headers, "").status)
         };
-        assert_eq!(statuses(&Served::logged(&fixture, &[])), [401, 401]);
-        assert!(fixture.read("log").contains("--allow-anonymous"));
+        assert_eq!(statuses(&Served::closed(&fixture, &[])), [401, 401]);
         until("the server that never saw the token closes", || statuses(&running) == [401, 401]);
-        assert_eq!(statuses(&Served::start(&fixture, &["--allow-anonymous"])), [200, 401]);
+        assert_eq!(statuses(&Served::start(&fixture, &[])), [200, 401]);
         token(&fixture, "new --role reader");
-        assert_eq!(fixture.run(&["serve", "--allow-anonymous"]).code, Some(2));
+        let flagged = Served::start(&fixture, &[]);
+        fixture.ok("tokens revoke new");
+        assert_eq!(statuses(&flagged), [401, 401]);
     }
 }
 
@@ -181,22 +182,14 @@ fn a_revocation_by_an_earlier_release_closes_the_ledger_too() {
     let entry = json!({ "at": "2026-10-03T09:12:00Z", "action": "revoke token last" });
     let record = acta_core::store::Record::new("audit", "1", &entry).unwrap();
     acta_testkit::block_on(fixture.store().swap_record(None, record)).unwrap();
-    assert_eq!(Served::start(&fixture, &[]).send("GET /queues", &[], "").status, 401);
+    assert_eq!(Served::closed(&fixture, &[]).send("GET /queues", &[], "").status, 401);
 }
 
 #[test]
-fn an_open_server_says_so_and_warns_about_a_proxy() {
+fn an_open_server_says_so() {
     let fixture = Fixture::new();
-    let server = Served::logged(&fixture, &[]);
+    let _server = Served::logged(&fixture, &[]);
     assert!(fixture.read("log").contains("this server is open"));
-    let warnings = || {
-        [fixture.read("log"), server.send("GET /ui", &[], "").text].map(|text| text.matches("through a proxy").count())
-    };
-    assert_eq!(warnings(), [0, 0]);
-    for header in ["x-forwarded-for", "via"] {
-        server.send("GET /queues", &[(header, "192.0.2.1")], "");
-        assert_eq!(warnings(), [1, 1]);
-    }
 }
 
 #[test]

@@ -103,7 +103,7 @@ fn a_job_that_bypasses_the_schema_fails_at_its_claim_and_is_corrected_in_a_repor
 #[test]
 fn rows_get_no_name_that_could_be_wrong_and_no_more_runs_than_the_jobdef_allows() {
     let fixture = Fixture::new();
-    fixture.shell("echo run >> runs; exit 1", r#", "queue": "transactions/t""#);
+    fixture.shell("echo run >> runs; exit 1", r#", "queue": "transactions/t", "maxAttempts": 1"#);
     fixture.write("other.json", r#"{"name": "other", "queue": "transactions/t", "command": ["true"]}"#);
     fixture.write("rows.csv", "key,amount\nA,1\n");
     let work = |jobdef| run(&fixture, &format!("worker --transactions t --jobdefs {jobdef} --robots 1 --once")).code;

@@ -21,6 +21,7 @@ mod imports;
 mod lengths;
 mod limits;
 mod operations;
+pub(crate) mod owner;
 mod quotas;
 mod remote;
 mod remote_rights;
@@ -52,7 +53,9 @@ use crate::common::{Fixture, Running};
 
 pub(crate) const Q: &str = "/queues/transactions/t";
 
-const SERVE: [&str; 3] = ["serve", "--listen", "127.0.0.1:0"];
+/// Without further flags, the server admits only its secret.
+const CLOSED: [&str; 3] = ["serve", "--listen", "127.0.0.1:0"];
+const SERVE: [&str; 4] = ["serve", "--listen", "127.0.0.1:0", "--allow-anonymous"];
 
 pub(crate) struct Served {
     pub(crate) process: Running,
@@ -70,6 +73,10 @@ pub(crate) struct Answer {
 impl Served {
     pub(crate) fn start(fixture: &Fixture, flags: &[&str]) -> Self {
         Self::spawn(fixture.command(&SERVE).args(flags))
+    }
+
+    fn closed(fixture: &Fixture, flags: &[&str]) -> Self {
+        Self::spawn(fixture.command(&CLOSED).args(flags))
     }
 
     /// Writes the server's log to the file `log`.

@@ -33,7 +33,7 @@ fn on_every_route_a_session_has_the_rights_of_a_token_with_its_grants() {
     let fixture = Fixture::new();
     fixture.write("orchestrator.toml", SETTINGS);
     let id = fixture.ok("buildout add --transactions t --payload 1");
-    let server = Served::start(&fixture, &[]);
+    let server = Served::closed(&fixture, &[]);
     let mut lines: Vec<_> = routes(&fixture, &server, id.trim()).into_iter().map(|(_, line)| line).collect();
     lines.retain(|line| !["GET /healthz", "GET /readyz", "GET /openapi.json"].contains(&line.as_str()));
     let pages = [
@@ -84,7 +84,7 @@ fn a_session_works_on_every_server_and_the_audit_log_names_its_person() {
         let fixture = Fixture::on(provider);
         fixture.write("orchestrator.toml", SETTINGS);
         fixture.ok("buildout add --transactions t --payload 1");
-        let (servers, cookie) = ([(); 2].map(|()| Served::start(&fixture, &[])), sign_in(&fixture, "operators", "1h"));
+        let (servers, cookie) = ([(); 2].map(|()| Served::closed(&fixture, &[])), sign_in(&fixture, "operators", "1h"));
         let status =
             |index: usize, line| servers[index].send(line, &[("cookie", &cookie), ("acta-dashboard", "1")], "").status;
         assert_eq!((status(0, "POST Q/pause"), status(1, "GET Q")), (200, 200));
@@ -103,7 +103,7 @@ fn a_ledger_with_sign_in_is_never_open() {
     let fixture = Fixture::new();
     let earlier = Served::start(&fixture, &[]);
     fixture.write("orchestrator.toml", SETTINGS);
-    assert_eq!(Served::start(&fixture, &[]).send("GET /queues", &[], "").status, 401);
+    assert_eq!(Served::closed(&fixture, &[]).send("GET /queues", &[], "").status, 401);
     until("a server without the settings closes", || earlier.send("GET /queues", &[], "").status == 401);
     assert!(fixture.run(&["serve", "--allow-anonymous"]).err.contains("never open"));
     assert_eq!(fixture.run(&["tokens", "create", "readers@example.com", "--role", "reader"]).code, Some(2));

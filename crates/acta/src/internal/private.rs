@@ -18,20 +18,23 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::time::{sleep, timeout};
 
 use super::admission::Role;
+pub use super::outboxes::{OutboxFile, Outboxes};
 use crate::ops::BATCH;
+use crate::outbox::Source;
 use crate::{Ledger, Scheduler};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the background work goes on without a request from a worker. Each sends a heartbeat every 5 seconds.
 const LINGER: Duration = Duration::from_secs(20);
 
-/// Set once the schedules that were due at a worker's start have fired.
+/// Set once the jobs of the ticks and outbox rows that were due at a worker's start have been added.
 type FirstTick = Arc<OnceCell<()>>;
 
 #[derive(Debug)]
 pub struct PrivateLedger {
     ledger: Ledger,
     store: PrivateStore,
+    outboxes: Outboxes,
     /// The workers that have not signed off.
     workers: Mutex<BTreeMap<HolderId, FirstTick>>,
     /// Notified at each request of a worker, including its last.
@@ -41,10 +44,12 @@ pub struct PrivateLedger {
 }
 
 impl PrivateLedger {
-    pub async fn open(address: &Address, may_migrate: bool) -> Result<Self> {
+    pub async fn open(address: &Address, may_migrate: bool, outboxes: Vec<Arc<dyn Source>>) -> Result<Self> {
         let store = PrivateStore::open(address, may_migrate).await?;
+        let ledger = Ledger::by_clock(store.store(), Arc::new(SystemClock)).at(&address.place());
         Ok(Self {
-            ledger: Ledger::by_clock(store.store(), Arc::new(SystemClock)).at(&address.place()),
+            outboxes: Outboxes::new(&ledger, &address.place(), outboxes),
+            ledger,
             store,
             workers: Mutex::default(),
             heard: Notify::new(),
@@ -58,11 +63,15 @@ impl PrivateLedger {
         &self.ledger
     }
 
+    pub fn outboxes(&self) -> &Outboxes {
+        &self.outboxes
+    }
+
     fn workers(&self) -> MutexGuard<'_, BTreeMap<HolderId, FirstTick>> {
         self.workers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn has_workers(&self) -> bool {
+    pub fn has_workers(&self) -> bool {
         !self.workers().is_empty()
     }
 
@@ -81,7 +90,11 @@ impl PrivateLedger {
         self.hear_from(worker);
         // A run until idle must find the jobs of the ticks that are due. The scheduler's loop logs any error.
         let first_tick = Arc::clone(self.workers().entry(worker).or_default());
-        first_tick.get_or_init(async || drop(self.scheduler().tick().await)).await;
+        let add_due = async || {
+            drop(self.scheduler().tick().await);
+            Box::pin(self.outboxes.empty_all()).await;
+        };
+        first_tick.get_or_init(add_due).await;
         self.refusal.get().cloned().map_or(Ok(()), Err)
     }
 
@@ -134,7 +147,7 @@ impl PrivateLedger {
         Scheduler::new(&self.ledger).with_stored()
     }
 
-    /// Maintains the ledger and fires its schedules until `end`, or until it refuses this release.
+    /// Maintains the ledger, fires its schedules and relays outboxes until `end`, or until it refuses this release.
     async fn serve_workers(&self, end: impl Future<Output = ()>) -> Result<()> {
         self.store.allow_all_connections();
         let maintenance = async {
@@ -151,6 +164,7 @@ impl PrivateLedger {
                 () = end => {}
                 _ = self.scheduler().run(pending()) => {}
                 () = maintenance => {}
+                () = self.outboxes.relay_for_workers() => {}
             }
         };
         role.run(work).await
