@@ -1,7 +1,7 @@
 //! The API of a private server. It admits only the holder of its secret, and opens the ledger at the first request.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use acta::internal::private::{OutboxFile, PrivateLedger};
 use acta::internal::sha256;
@@ -76,9 +76,9 @@ impl PrivateServer {
         Router::new().fallback(answer).with_state(Arc::clone(self))
     }
 
-    /// Whether the client has a worker that has not signed off.
-    pub fn has_workers(&self) -> bool {
-        self.open.get().is_some_and(|open| open.ledger.has_workers())
+    /// When the client's first worker began, if it has one that has not signed off.
+    pub fn workers_since(&self) -> Option<Instant> {
+        self.open.get()?.ledger.workers_since()
     }
 
     /// Does the background work until the shutdown. If workers have died, it then runs `end_programs` and takes back

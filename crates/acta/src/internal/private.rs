@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use acta_core::internal::HolderId;
 use acta_core::{Error, Result, SystemClock};
@@ -37,6 +37,8 @@ pub struct PrivateLedger {
     outboxes: Outboxes,
     /// The workers that have not signed off.
     workers: Mutex<BTreeMap<HolderId, FirstTick>>,
+    /// When the first worker was heard from.
+    first_heard: OnceLock<Instant>,
     /// Notified at each request of a worker, including its last.
     heard: Notify,
     /// Set once the ledger no longer admits this release.
@@ -52,6 +54,7 @@ impl PrivateLedger {
             ledger,
             store,
             workers: Mutex::default(),
+            first_heard: OnceLock::new(),
             heard: Notify::new(),
             refusal: OnceLock::new(),
         })
@@ -75,7 +78,13 @@ impl PrivateLedger {
         !self.workers().is_empty()
     }
 
+    /// When the first worker began, if there are any now.
+    pub fn workers_since(&self) -> Option<Instant> {
+        self.first_heard.get().copied().filter(|_| self.has_workers())
+    }
+
     pub fn hear_from(&self, worker: HolderId) {
+        self.first_heard.get_or_init(Instant::now);
         self.workers().entry(worker).or_default();
         self.heard.notify_one();
     }

@@ -1,6 +1,7 @@
 //! Only Linux shows which programs a worker has started, once it has died.
 
 use std::convert::Infallible;
+use std::time::Instant;
 
 pub(crate) struct Programs;
 
@@ -9,7 +10,7 @@ impl Programs {
         Self
     }
 
-    pub(crate) async fn watch(&self, _has_workers: impl Fn() -> bool) -> Infallible {
+    pub(crate) async fn watch(&self, _workers_since: impl Fn() -> Option<Instant>) -> Infallible {
         std::future::pending().await
     }
 

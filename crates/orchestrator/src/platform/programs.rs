@@ -7,10 +7,10 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::descendants::{self, Process, has_variable};
 
@@ -37,30 +37,26 @@ impl Programs {
         Self { worker: (worker.cast_signed(), started), variable, seen: RefCell::default() }
     }
 
-    /// Notes the descendants that begin while the client has a worker.
-    pub(crate) async fn watch(&self, has_workers: impl Fn() -> bool) -> Infallible {
-        let mut earlier = BTreeSet::new();
+    /// Notes the descendants that have begun since the client's first worker.
+    pub(crate) async fn watch(&self, workers_since: impl Fn() -> Option<Instant>) -> Infallible {
         while self.variable.is_some() && is_running(self.worker) {
-            if has_workers() {
+            if let Some(since) = workers_since().and_then(ticks_at) {
                 let mut seen = self.seen.borrow_mut();
                 seen.retain(|process| is_running(*process));
-                seen.extend(self.descendants_in_group(&earlier));
-            } else {
-                earlier = self.descendants_in_group(&BTreeSet::new());
+                seen.extend(self.descendants_in_group(since));
             }
             sleep(LOOK_INTERVAL).await;
         }
         std::future::pending().await
     }
 
-    /// Leaves out the processes in `spared`, and their descendants.
-    fn descendants_in_group(&self, spared: &BTreeSet<Identity>) -> BTreeSet<Identity> {
+    /// Leaves out the processes that were started earlier, and their descendants.
+    fn descendants_in_group(&self, since: u64) -> BTreeSet<Identity> {
         let group = descendants::read(self.worker.0).map(|worker| worker.group);
         let (mut found, mut parents) = (BTreeSet::new(), vec![self.worker.0]);
         while let Some(parent) = parents.pop() {
-            let in_group = children(parent).filter(|child| Some(child.group) == group);
-            let new = in_group.map(|child| (child.id, child.started)).filter(|child| !spared.contains(child));
-            parents.extend(new.filter(|child| found.insert(*child)).map(|(id, _)| id));
+            let new = children(parent).filter(|child| Some(child.group) == group && child.started >= since);
+            parents.extend(new.filter(|child| found.insert((child.id, child.started))).map(|child| child.id));
         }
         found
     }
@@ -98,6 +94,13 @@ impl Programs {
             sleep(PAUSE).await;
         }
     }
+}
+
+/// A past moment as the kernel records the start of a process: in hundredths of a second since the boot, rounded down.
+fn ticks_at(moment: Instant) -> Option<u64> {
+    let uptime = std::fs::read_to_string("/proc/uptime").ok()?;
+    let now = Duration::try_from_secs_f64(uptime.split(' ').next()?.parse().ok()?).ok()?;
+    u64::try_from(now.saturating_sub(moment.elapsed()).as_millis() / 10).ok()
 }
 
 fn is_running((id, started): Identity) -> bool {

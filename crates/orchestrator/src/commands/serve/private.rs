@@ -87,7 +87,7 @@ pub(crate) async fn private_server() -> Result<Exit> {
     };
     tokio::select! {
         result = server.run(programs.end()) => Ok(result.map(|()| Exit::Done)?),
-        never = programs.watch(|| server.has_workers()) => match never {},
+        never = programs.watch(|| server.workers_since()) => match never {},
         failure = serving => failure,
     }
 }
