@@ -24,7 +24,8 @@ def reserve_port(owner):
 class Server:
     """`orchestrator serve` with `arguments`, on the ledger in `root` or at `database_url`.
 
-    Unless it `is_open`, it admits only its secret. `options` are those of `Popen`. `command` runs other commands on the same ledger.
+    Unless it `is_open`, it admits only its secret. `options` are those of `Popen`.
+    `command` runs other commands on the same ledger.
     """
 
     def __init__(
