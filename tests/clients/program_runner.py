@@ -7,6 +7,7 @@ from collections import Counter
 from program_model import judge, walk
 from stage import PLAYERS, QUEUE
 
+import acta
 from support import TIMEOUT
 
 LANGUAGES = ["python", "blocking-python", "typescript", "rust"]
@@ -57,7 +58,12 @@ class Runner:
         for name in {each["signal"] for each in walk(job.payload["program"]) if each["do"] == "signal"}:
             if name.startswith("go"):
                 self.signals_sent[job.id, name] += 1
-                self.stage.client.signal(job.id, name, self.signals_sent[job.id, name])
+                try:
+                    self.stage.client.signal(job.id, name, self.signals_sent[job.id, name])
+                except acta.ApiError:
+                    # An earlier signal has ended it since it was listed.
+                    if self.stage.client.job(job.id).state not in ("succeeded", "failed", "cancelled"):
+                        raise
 
     def run_now(self, ids):
         self.post("/jobs/bulk/postpone", ids=ids, runAt="0s")

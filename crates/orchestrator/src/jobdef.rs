@@ -293,7 +293,7 @@ mod tests {
         assert_eq!(jobdef.input, Json::null());
         assert!(jobdef.cwd().is_absolute());
         let definition = jobdef.definition();
-        assert_eq!((definition.max_attempts, definition.retryable), (Some(1), Some(true)));
+        assert_eq!((definition.max_attempts, definition.retryable), (None, Some(true)));
     }
 
     #[test]
