@@ -6,16 +6,24 @@ import { refuseUnknown, ValidationError } from "./errors.js";
 import { type CheckedItem, checkItem, JOB_OPTIONS, type NamedItem } from "./items.js";
 import { decode } from "./json.js";
 import { inheritedMetadata } from "./metadata.js";
+import { qualify } from "./names.js";
 import { isThenable, validate } from "./schema.js";
 
 /** Where jobs go. */
 export interface Target {
   queue: string;
+  /** The queue's name as the user gave it. */
+  givenQueue?: string | undefined;
   definition?: JobDefinition | undefined;
 }
 
 export function targetOf(definition: JobDefinition): Target {
-  return { queue: checkDefinition(definition).queue, definition };
+  const { queue, givenQueue } = checkDefinition(definition);
+  return { queue, givenQueue, definition };
+}
+
+export function targetNamed(givenQueue: string): Target {
+  return { queue: qualify(givenQueue), givenQueue };
 }
 
 export interface Batch {

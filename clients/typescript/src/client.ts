@@ -230,7 +230,7 @@ export class Client {
 
   /** Removes a schedule, if it exists. */
   async unschedule(job: JobDefinition, name: string, options: CallOptions = {}): Promise<void> {
-    return deleteSchedule(this.#http, targetOf(job).queue, name, options);
+    return deleteSchedule(this.#http, targetOf(job), name, options);
   }
 
   /** Lists the schedules of the queues that the token may read. */

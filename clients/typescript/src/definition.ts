@@ -35,6 +35,8 @@ export class JobDefinition<Input = unknown, Result = unknown, Payload = Stored<I
   readonly name: string;
   /** The qualified name. */
   readonly queue: string;
+  /** @internal */
+  readonly givenQueue: string;
   readonly schema: Schema<Input, Payload> | undefined;
   readonly defaults: Readonly<JobDefaults>;
 
@@ -44,6 +46,7 @@ export class JobDefinition<Input = unknown, Result = unknown, Payload = Stored<I
     const { name, queue, schema, defaults = {} } = specification;
     this.name = checkName("name", name);
     this.queue = qualify(queue);
+    this.givenQueue = queue;
     if (schema !== undefined && typeof (schema as Partial<Schema> | null)?.["~standard"]?.validate !== "function") {
       throw new ValidationError("schema must implement Standard Schema, as those of zod 3.24 and later do");
     }

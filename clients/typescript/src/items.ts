@@ -98,6 +98,8 @@ export interface CheckedItem {
   files?: Source[] | undefined;
   /** Whether its definition's schema has accepted the payload. */
   isAccepted?: boolean | undefined;
+  /** Its queue's name as the user gave it. Calls that spell it differently may share a request. */
+  givenQueue?: string | undefined;
 }
 
 const TRACEPARENT = /^(?!ff)[\da-f]{2}-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/;

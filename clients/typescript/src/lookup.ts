@@ -5,7 +5,7 @@ import { definitionOf } from "./definition.js";
 import { ApiError, ValidationError } from "./errors.js";
 import { get, type Http, type Request } from "./http.js";
 import type { JobRef } from "./job.js";
-import { idOf, isId, isLabel, qualify } from "./names.js";
+import { bareNamesHeader, idOf, isId, isLabel, qualify } from "./names.js";
 import type { Wire } from "./wire.js";
 
 /**
@@ -38,12 +38,14 @@ export async function withJobId<T>(
   const definition = definitionOf(job);
   const queue = options.queue === undefined ? definition?.queue : qualify(options.queue);
   const key = typeof job === "string" ? job : definition && job.id;
-  const headers = queue === undefined ? undefined : { "acta-queue": queue };
+  const bareNames = bareNamesHeader(options.queue ?? definition?.givenQueue);
+  const headers = queue === undefined ? undefined : { "acta-queue": queue, ...bareNames };
   if (!isLabel(key)) return send(idOf(job), headers);
 
   const lookUp = async (missing: Error) => {
     try {
-      return (await http.send<Wire<"LookedUp">>(get("/lookup", { key, queue, name: definition?.name }), scope)).body.id;
+      const request = { ...get("/lookup", { key, queue, name: definition?.name }), headers: bareNames };
+      return (await http.send<Wire<"LookedUp">>(request, scope)).body.id;
     } catch (error) {
       // A server of release 0.4 answers the same, because it lacks the route.
       throw isNotFound(error) ? missing : error;

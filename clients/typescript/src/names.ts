@@ -76,6 +76,12 @@ export function qualify(queue: string): string {
   return `${kind}/${checkName("a queue's name", queue.slice(slash + 1))}`;
 }
 
+/** Takes names as the user gave them. The server then refuses a bare one if only a queue of another kind has it. */
+export function bareNamesHeader(...queues: (string | undefined)[]): Record<string, string> | undefined {
+  const bare = queues.filter((queue) => queue?.includes("/") === false);
+  return bare.length > 0 ? { "acta-bare-names": bare.join() } : undefined;
+}
+
 export function idOf(job: string | { readonly id: string }): string {
   return checkId("the job", typeof job === "string" ? job : (job as { id?: unknown } | undefined)?.id);
 }

@@ -9,7 +9,7 @@ import { ActaError, explainOlderServer, refuseUnknown, ValidationError } from ".
 import { batchTryMs, type Http, type Request } from "./http.js";
 import { type CheckedItem, formatItems, hasMark, JOB_OPTIONS, type NamedItem } from "./items.js";
 import type { Hooks } from "./middleware.js";
-import { checkFlag, keyHeader, newEnqueueKey } from "./names.js";
+import { bareNamesHeader, checkFlag, keyHeader, newEnqueueKey } from "./names.js";
 import type { Announcer } from "./private-server/announcer.js";
 import { isPostgresUrl } from "./private-server/url.js";
 import { program } from "./program.js";
@@ -91,8 +91,10 @@ export class Producer {
         if (items.length === 0) return [];
         // After a timeout the caller may have ended the transaction, and a statement would run outside it.
         scope.signal.throwIfAborted();
-        if (!database)
+        if (!database) {
+          for (const item of items) item.givenQueue = batch.target.givenQueue;
           return this.#lines.add(queue, items, options.idempotencyKey, scope, (...all) => this.#post(queue, ...all));
+        }
         const enqueue = { queue, items, outbox: this.http.outbox, wake };
         const writer = writerOf(this.http, this.announcer);
         if (database.dialect !== "postgres") return writer.toOutbox(database, enqueue, scope.signal);
@@ -123,6 +125,7 @@ export class Producer {
   async #post(queue: string, ...[items, scope, key, shared]: Parameters<Post>): Promise<Added[]> {
     // First, so that an invalid key is refused before any upload.
     const headers = { "idempotency-key": keyHeader(key ?? newEnqueueKey()), ...(shared ? {} : traceHeaders()) };
+    Object.assign(headers, bareNamesHeader(items.find(({ givenQueue }) => givenQueue !== queue)?.givenQueue));
     if (items.some(({ files }) => files)) await uploadInputs(this.http.send.bind(this.http), queue, items, scope, key);
     const usesNewFields = items.some(({ fields }) => fields.metadata ?? fields.cost ?? fields.typed);
     const path = `/queues/${queue}/items${shared && items.length > 1 ? "?shared=true" : ""}`;

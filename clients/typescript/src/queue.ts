@@ -1,3 +1,4 @@
+import { type Target, targetNamed } from "./batch.js";
 import { CALL_OPTIONS, type CallOptions } from "./bounds.js";
 import { brand } from "./copies.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
@@ -5,7 +6,7 @@ import { refuseUnknown, ValidationError } from "./errors.js";
 import { get, type Http, type Page, paged } from "./http.js";
 import type { JobOptions, NamedItem } from "./items.js";
 import { type Job, toJob } from "./job.js";
-import { checkLabel, qualify } from "./names.js";
+import { bareNamesHeader, checkLabel } from "./names.js";
 import type { Producer } from "./producer.js";
 import { deleteSchedule, putSchedule, type Schedule, type ScheduleOptions } from "./schedules.js";
 import { formatMoment, moment, type Time } from "./time.js";
@@ -29,12 +30,15 @@ type Named = JobOptions & { name?: string | undefined };
 export class Queue {
   /** The qualified name, such as `jobs/mail`. */
   readonly name: string;
+  /** @internal */
+  readonly target: Target;
   readonly #http: Http;
   readonly #producer: Producer;
 
   /** @internal */
   constructor(http: Http, producer: Producer, name: string) {
-    this.name = qualify(name);
+    this.target = targetNamed(name);
+    this.name = this.target.queue;
     this.#http = http;
     this.#producer = producer;
   }
@@ -44,7 +48,7 @@ export class Queue {
   /** Adds one job in your transaction. */
   enqueue(payload: unknown, options: Named & TransactionOptions): Promise<Added | Staged>;
   enqueue(payload?: unknown, options: Named & (EnqueueOptions | TransactionOptions) = {}): Promise<Added | Staged> {
-    return this.#producer.one({ queue: this.name }, payload, options);
+    return this.#producer.one(this.target, payload, options);
   }
 
   /** Adds all items or none, up to 32 MiB in total. */
@@ -55,7 +59,7 @@ export class Queue {
     items: Iterable<NamedItem>,
     options: EnqueueOptions | TransactionOptions = {},
   ): Promise<(Added | Staged)[]> {
-    return this.#producer.many({ queue: this.name }, items, options);
+    return this.#producer.many(this.target, items, options);
   }
 
   /**
@@ -77,8 +81,9 @@ export class Queue {
     if (key === "" || lane === "" || name === "") return;
     const filter = { status, key, lane, name, since, until };
     const path = `/queues/${this.name}/items`;
+    const headers = bareNamesHeader(this.target.givenQueue);
     yield* paged(
-      (paging) => this.#http.call<Page<Wire<"Item">>>(get(path, { ...filter, ...paging }), options),
+      (paging) => this.#http.call<Page<Wire<"Item">>>({ ...get(path, { ...filter, ...paging }), headers }, options),
       (raw) => toJob(raw, this.#http.cipher),
     );
   }
@@ -88,12 +93,12 @@ export class Queue {
     name: string,
     options: ScheduleOptions & { job?: string | undefined; payload?: unknown },
   ): Promise<Schedule> {
-    return putSchedule(this.#http, { queue: this.name }, name, options);
+    return putSchedule(this.#http, this.target, name, options);
   }
 
   /** Removes a schedule, if it exists. */
   unschedule(name: string, options: CallOptions = {}): Promise<void> {
-    return deleteSchedule(this.#http, this.name, name, options);
+    return deleteSchedule(this.#http, this.target, name, options);
   }
 }
 

@@ -8,7 +8,7 @@ import type { Http, Reply, Request } from "./http.js";
 import { checkOptions, RUN_OPTIONS, type RunOptions } from "./items.js";
 import { encode, withMember } from "./json.js";
 import { mergeMetadata } from "./metadata.js";
-import { checkName, qualify } from "./names.js";
+import { bareNamesHeader, checkName, qualify } from "./names.js";
 import { sendMarked } from "./typed.js";
 import type { Wire } from "./wire.js";
 
@@ -76,7 +76,7 @@ export async function putSchedule(http: Http, target: Target, name: string, opti
  */
 export function declareSchedule(
   cipher: Cipher,
-  { queue, definition }: Target,
+  { queue, givenQueue, definition }: Target,
   name: string,
   options: Options,
   others: readonly string[],
@@ -107,7 +107,7 @@ export function declareSchedule(
   const store: Declaration["store"] = async (send) => {
     await validated;
     const reply = await sendMarked(definition?.schema !== undefined && typed === undefined, (withMark) =>
-      send({ method: "PUT", path, body: format(withMark) }),
+      send({ method: "PUT", path, body: format(withMark), headers: bareNamesHeader(givenQueue) }),
     ).catch(explainOlderServer("this schedule"));
     return toSchedule(reply.body);
   };
@@ -115,9 +115,10 @@ export function declareSchedule(
 }
 
 /** @internal */
-export async function deleteSchedule(http: Http, queue: string, name: string, options: CallOptions): Promise<void> {
+export async function deleteSchedule(http: Http, target: Target, name: string, options: CallOptions): Promise<void> {
   refuseUnknown(options, CALL_OPTIONS);
-  await http.call({ method: "DELETE", path: pathOf(queue, name) }, options);
+  const headers = bareNamesHeader(target.givenQueue);
+  await http.call({ method: "DELETE", path: pathOf(target.queue, name), headers }, options);
 }
 
 function pathOf(queue: string, name: string): string {

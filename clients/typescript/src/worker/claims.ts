@@ -13,6 +13,7 @@ import type { Link } from "./link.js";
 export interface SendOptions {
   retry?: Request["retry"];
   scope?: Scope;
+  headers?: Request["headers"];
   /** The wait of a long poll. */
   heldMs?: number;
   /** Another poll follows this one, so it needs no verdicts but those that may call for a warning. */
@@ -46,8 +47,7 @@ export class Claims<Fields> {
     path: string,
     body: string,
     claim: Claim<Fields> | undefined,
-    { retry, scope, heldMs, keepsPolling }: SendOptions,
-    ownHeaders?: Request["headers"],
+    { retry, scope, heldMs, keepsPolling, headers: ownHeaders }: SendOptions,
   ): Promise<Reply<Body> & { attempts: Attempt[] }> {
     const request: Request = {
       method: "POST",

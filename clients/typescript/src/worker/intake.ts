@@ -42,6 +42,8 @@ export class Intake {
     readonly idleMs: number,
     private readonly outageMs: number,
     private readonly waitForLimits: boolean,
+    /** Only polls have this header. A refused settle would count as an invalid outcome. */
+    private readonly bareNames: SendOptions["headers"],
   ) {
     this.#queueWorkers = queueWorkers;
   }
@@ -167,6 +169,6 @@ export class Intake {
     const { link } = this.#queueWorkers;
     const deadlineMs = performance.now() + durationMs;
     const retry = (error: ActaError) => !this.#stopped && link.mayPass(error) && performance.now() < deadlineMs;
-    return { retry, scope: this.#scope };
+    return { retry, scope: this.#scope, headers: this.bareNames };
   }
 }

@@ -1,7 +1,8 @@
 // The order in which a worker tries its queues.
 
+import { type Target, targetNamed } from "../batch.js";
 import { checkObject, ValidationError } from "../errors.js";
-import { checkInteger, qualify } from "../names.js";
+import { checkInteger } from "../names.js";
 import { Queue } from "../queue.js";
 import { performance } from "../timers.js";
 
@@ -13,12 +14,14 @@ export type Weights = ReadonlyMap<string, number>;
 
 const MAX_WEIGHT = 1000;
 
-export function checkQueues(given: WorkerQueues): Weights {
+export function checkQueues(given: WorkerQueues): { weights: Weights; targets: Target[] } {
+  const targets: Target[] = [];
   const weights = new Map<string, number>();
   const add = (queue: string | Queue, weight: number) => {
-    const name = queue instanceof Queue ? queue.name : qualify(queue);
-    if (weights.has(name)) throw new ValidationError(`the worker's queues have ${name} twice`);
-    weights.set(name, weight);
+    const target = queue instanceof Queue ? queue.target : targetNamed(queue);
+    if (weights.has(target.queue)) throw new ValidationError(`the worker's queues have ${target.queue} twice`);
+    weights.set(target.queue, weight);
+    targets.push(target);
   };
   if (typeof given !== "object" || given instanceof Queue || Array.isArray(given)) {
     for (const queue of [given].flat()) add(queue as string | Queue, Infinity);
@@ -28,7 +31,7 @@ export function checkQueues(given: WorkerQueues): Weights {
       add(queue, checkInteger(`the weight of ${queue}`, weight, 1, MAX_WEIGHT));
   }
   if (weights.size === 0) throw new ValidationError("a worker needs at least one queue");
-  return weights;
+  return { weights, targets };
 }
 
 /** Stride scheduling: the queue with the lowest pass is first, and each start adds 1 / weight to it. */

@@ -171,8 +171,7 @@ export class QueueWorker {
       `/queues/${this.link.queue}/settle`,
       body,
       claim,
-      sendOptions,
-      this.link.claimsAhead ? CLAIMS_AHEAD : undefined,
+      this.link.claimsAhead ? { ...sendOptions, headers: CLAIMS_AHEAD } : sendOptions,
     );
     if (claim) this.receive(reply.attempts);
 

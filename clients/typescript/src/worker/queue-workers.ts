@@ -88,11 +88,11 @@ export class QueueWorkers {
    * Asks the ledger for the failures that the worker has handlers for, and stores its schedules, unless that is done. It
    * must precede any claim.
    */
-  async register({ retry, scope }: SendOptions): Promise<void> {
+  async register({ retry, scope, headers }: SendOptions): Promise<void> {
     for (const queue of this.#unregistered) {
       const body = JSON.stringify({ names: this.#options.handlers.names(queue + FAILURE_SUFFIX) });
       await this.link
-        .sendUntraced({ method: "POST", path: `/queues/${queue}/on-failure`, body, retry }, scope)
+        .sendUntraced({ method: "POST", path: `/queues/${queue}/on-failure`, body, retry, headers }, scope)
         .catch(explainOlderServer("onFailure"));
       this.#unregistered.delete(queue);
     }

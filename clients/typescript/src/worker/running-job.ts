@@ -11,6 +11,7 @@ import type {
 import type { Attachment } from "../attachments/attachment.js";
 import type { Attachments } from "../attachments/attachments.js";
 import type { NewAttachment } from "../attachments/source.js";
+import { targetNamed, targetOf } from "../batch.js";
 import type { CallOptions } from "../bounds.js";
 import { isDefinition, type JobDefinition } from "../definition.js";
 import { refuseUnknown, ValidationError } from "../errors.js";
@@ -18,7 +19,7 @@ import type { NamedItem } from "../items.js";
 import { dateOf, type FinalFailure, type LinkedJob, type LinkStatus } from "../job.js";
 import { clip, type Stored } from "../json.js";
 import type { Metadata } from "../metadata.js";
-import { checkFlag, qualify } from "../names.js";
+import { checkFlag } from "../names.js";
 import { type Duration, limitMs, moment, type Time } from "../time.js";
 import { adapt } from "../transaction/connection.js";
 import type { Attempt } from "./attempt.js";
@@ -167,7 +168,7 @@ class RunningJob implements ActiveJob {
       refuseUnknown(options, ["detached", "errors", ...(definition ? [] : ["queue"])]);
       const own = this.failure ? this.queue.slice(0, -FAILURE_SUFFIX.length) : this.queue;
       return this.#durable.family.spawn(step, {
-        target: { queue: definition?.queue ?? qualify(options.queue ?? own), definition },
+        target: definition ? targetOf(definition) : targetNamed(options.queue ?? own),
         items,
         detached: checkFlag("detached", options.detached ?? false),
         errors: checkErrorClasses(options.errors),

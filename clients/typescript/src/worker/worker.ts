@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { targetOf } from "../batch.js";
+import { type Target, targetNamed, targetOf } from "../batch.js";
 import { type CallOptions, checkSignal, onAbort } from "../bounds.js";
 import { brand } from "../copies.js";
 import type { JobDefinition } from "../definition.js";
@@ -7,7 +7,7 @@ import { ActaError, checkObject, refuseUnknown, ValidationError } from "../error
 import type { Http } from "../http.js";
 import type { WithPayload } from "../items.js";
 import { type Hooks, hooksOf, type Middleware } from "../middleware.js";
-import { checkFlag, checkInteger, checkLabel, qualify } from "../names.js";
+import { bareNamesHeader, checkFlag, checkInteger, checkLabel } from "../names.js";
 import { markPrograms } from "../private-server/mark.js";
 import { PrivateTransport } from "../private-server/transport.js";
 import { program } from "../program.js";
@@ -110,6 +110,7 @@ export class Worker {
   /** The first of them. */
   readonly queue: string;
   readonly #weights: Weights;
+  readonly #targets: Target[];
   readonly #http: Http;
   readonly #concurrency: number;
   readonly #prefetch: number;
@@ -149,7 +150,7 @@ export class Worker {
       isolation,
       health,
     } = options;
-    this.#weights = checkQueues(queues);
+    ({ weights: this.#weights, targets: this.#targets } = checkQueues(queues));
     this.queues = [...this.#weights.keys()];
     this.queue = this.queues[0] as string;
     const { cipher, ...allHooks } = hooksOf("the worker's middleware", options.middleware, hooks);
@@ -257,7 +258,8 @@ export class Worker {
     const link = Link.open(this.#http, this.queue, this.#robot, { graceMs: this.#graceMs });
     const standby = new Standby(link, this.#lease);
     const queueWorkers = new QueueWorkers(link, { ...this.parts(), concurrency, standby });
-    const intake = new Intake(queueWorkers, idleMs, this.#http.timeoutMs, waitForLimits);
+    const bareNames = bareNamesHeader(...this.#targets.map(({ givenQueue }) => givenQueue));
+    const intake = new Intake(queueWorkers, idleMs, this.#http.timeoutMs, waitForLimits, bareNames);
     const pool = new Pool(queueWorkers, intake, {
       concurrency,
       prefetch: this.#prefetch,
@@ -331,8 +333,8 @@ export class Worker {
     checkObject(options, "the options of schedule(name, options)");
     if (options.queue === undefined && this.queues.length > 1)
       throw new ValidationError(`the worker has several queues, so give the schedule ${name} the option queue`);
-    const queue = qualify(options.queue ?? this.queue);
-    return declareSchedule(this.#http.cipher, { queue }, name, options, ["queue"]);
+    const target = options.queue === undefined ? (this.#targets[0] as Target) : targetNamed(options.queue);
+    return declareSchedule(this.#http.cipher, target, name, options, ["queue"]);
   }
 
   async #runPool(pool: Pool, link: Link, preparations: Promise<void>[]): Promise<void> {

@@ -8,6 +8,7 @@ import { ApiError, UnavailableError } from "../../errors.js";
 import { batchTryMs, paged, type Query } from "../../http.js";
 import { type CheckedItem, formatItems, hasMark, type NamedItem } from "../../items.js";
 import { type ChildCounts, type LinkedJob, toLinkedJob } from "../../job.js";
+import { bareNamesHeader } from "../../names.js";
 import { traceHeaders } from "../../tracing.js";
 import { sendMarked } from "../../typed.js";
 import type { Wire } from "../../wire.js";
@@ -90,7 +91,8 @@ export class Family {
       const batch = prepare(journal.run.queueWorker.link.cipher, target, given, MAX_SPAWNED);
       await writeThrough(journal.run.call.route.hooks.enqueue, batch, async (items) => {
         if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
-        const options = { headers: traceHeaders(), tryMs: batchTryMs(items.length) };
+        const headers = { ...traceHeaders(), ...bareNamesHeader(target.givenQueue) };
+        const options = { headers, tryMs: batchTryMs(items.length) };
         const fields = { step: id.slice(SPAWN_PREFIX.length), queue: target.queue, detached };
         const send = (withMarks: boolean) =>
           journal.post<Wire<"Spawned">>("children", fields, ["items", formatItems(items, withMarks)], options);
