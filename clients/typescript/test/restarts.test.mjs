@@ -25,6 +25,17 @@ const WEB_SERVER = `
 const NOTE_POLLS = `
   import { subscribe } from "node:diagnostics_channel";
   subscribe("http.client.request.start", ({ request }) => request.path.endsWith("/claim") && console.log("polls"));`;
+const STALL = "const stall = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);";
+// Where a busy machine may take the processor away.
+const STALLS = {
+  "after run": { prelude: STALL, ending: "stall(200);" },
+  "in every turn of its event loop": { prelude: `${STALL} setInterval(() => stall(60), 1).unref();` },
+  "whenever it sets a timer": {
+    prelude: `${STALL}
+      import { createHook } from "node:async_hooks";
+      createHook({ init: (_, type) => type === "Timeout" && queueMicrotask(() => stall(60)) }).enable();`,
+  },
+};
 
 /** Starts a worker, and waits until it polls. */
 async function startIdleWorker(context, { options = {}, prelude = "", ending = "" }) {
@@ -107,6 +118,14 @@ describe("the end of a process after a signal", { concurrency: true }, () => {
     );
   }
 
+  for (const [when, stalls] of Object.entries(STALLS)) {
+    test(`a program that stalls ${when} ends with code 0`, { full: when !== "after run" }, async (context) => {
+      const worker = await startIdleWorker(context, { options: { grace: "none" }, ...stalls });
+      worker.child.kill("SIGTERM");
+      assert.deepEqual([await worker.ended, worker.stderr], [[0, null], ""]);
+    });
+  }
+
   test("a program whose earlier work ends by itself ends with code 0", { full: true }, async (context) => {
     const worker = await startIdleWorker(context, { prelude: `${NEVER_LATE} process.stdin.resume();` });
     await stopAndLinger(worker);
@@ -130,6 +149,20 @@ describe("the end of a process after a signal", { concurrency: true }, () => {
       },
     );
   }
+});
+
+test("a program that is stopped while it looks for dead workers ends with code 0", { full: true }, async (context) => {
+  const siblings = Array.from({ length: 20 }, () => fixture(server).worker(() => undefined));
+  for (const sibling of siblings) void sibling.run();
+  context.after(() => Promise.all(siblings.map((sibling) => sibling.stop())));
+  const prelude = `${STALL}
+    import net from "node:net";
+    const { connect } = net;
+    net.connect = (...all) => (console.log("probes"), stall(60), connect(...all));`;
+  const worker = await startIdleWorker(context, { options: { grace: "none" }, prelude });
+  await eventually(() => /polls.*probes/s.test(worker.stdout));
+  worker.child.kill("SIGTERM");
+  assert.deepEqual([await worker.ended, worker.stderr], [[0, null], ""]);
 });
 
 test("a stopping worker ends its long poll", async (context) => {

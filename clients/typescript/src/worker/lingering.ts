@@ -10,8 +10,8 @@ import { setImmediate } from "../timers.js";
 // These run at once, and so does whatever they begin. `console.log` queues one.
 const IMMEDIATE_TYPES = ["TickObject", "Microtask"];
 
-/** Resolves, and then tells `onBegun` if the code that has awaited this begins any asynchronous work. */
-export function watchReaction(onBegun: () => void): Promise<void> {
+/** Resolves, and then tells whether the code that has awaited this has begun any asynchronous work. */
+export function watchReaction(onReacted: (hasBegunWork: boolean) => void): Promise<void> {
   const unfinished = new Set<number>();
   const hook = createHook({
     init: (id, type) => void (IMMEDIATE_TYPES.includes(type) || unfinished.add(id)),
@@ -25,7 +25,7 @@ export function watchReaction(onBegun: () => void): Promise<void> {
     });
     setImmediate(() => {
       hook.disable();
-      if (unfinished.size > 0) onBegun();
+      onReacted(unfinished.size > 0);
     });
   });
 }

@@ -14,6 +14,8 @@ const TRY_MS = 10_000;
 const MAX_PER_REPORT = 1000;
 
 export class Siblings {
+  /** Resolves when the latest look at the others has ended. Until then its probes keep the process alive. */
+  looked: Promise<void> | undefined;
   readonly #signs: Signs;
   /** When each death was first reported. */
   readonly #reported = new Map<string, number>();
@@ -49,7 +51,8 @@ export class Siblings {
         this.link.logger.warn(`could not report a dead worker: ${messageOf(error)}`);
       this.#hasWarned = true;
     }
-    if (!this.link.closed) this.#timer = setTimeout(() => void this.#watch(TRY_MS), INTERVAL_MS).unref();
+    if (this.link.closed) return;
+    this.#timer = setTimeout(() => void (this.looked = this.#watch(TRY_MS)), INTERVAL_MS).unref();
   }
 
   async #look(tryMs: number): Promise<void> {

@@ -2,7 +2,7 @@
 
 import { constants } from "node:os";
 import { shared } from "../copies.js";
-import { performance, setImmediate, setTimeout } from "../timers.js";
+import { clearInterval, performance, setImmediate, setInterval, setTimeout } from "../timers.js";
 import { isIdleServer, watchReaction, watchResponses } from "./lingering.js";
 
 const SIGNALS: NodeJS.Signals[] =
@@ -11,8 +11,7 @@ const SIGNALS: NodeJS.Signals[] =
 const ECHO_MS = 500;
 // How long a program gets for its own clean-up after its workers have stopped.
 const EXIT_MS = 5000;
-// The last connections of a worker close meanwhile, so that a program which has nothing else open ends with code 0.
-const EXIT_CHECK_MS = 50;
+const EXIT_CHECK_MS = 25;
 
 // How much later than its child this process may get a signal that was sent to both.
 const SPREAD_MS = 2000;
@@ -65,23 +64,27 @@ export function stopOnSignal(stop: () => void, limitMs: number): (jobs: JobsAtSt
     // A handler may have left work behind, such as a request that it has not awaited.
     received.needsTime ||= jobs === "awaited";
     received.isHurried ||= jobs === "dropped";
-    if (isLast) raiseWhenDone(received, Math.min(performance.now() + EXIT_MS, received.atMs + limitMs));
-    await watchReaction(() => (received.needsTime = true));
+    await watchReaction((hasBegunWork) => {
+      received.needsTime ||= hasBegunWork;
+      if (isLast) raiseWhenDone(received, Math.min(performance.now() + EXIT_MS, received.atMs + limitMs));
+    });
   };
 }
 
 /**
  * Listening has kept the signal from ending the process. If something else keeps that alive, such as a web server, and
- * the program has no listener of its own, the signal must still end it.
+ * the program has no listener of its own, the signal must still end it. Nothing of the workers may be open by now.
  */
 function raiseWhenDone(received: Received, endMs: number): void {
   const check = () => {
     const isDone = !received.needsTime && (received.isHurried || isIdleServer());
-    if (isDone || performance.now() >= endMs) raise(received.signal);
-    else raiseWhenDone(received, endMs);
+    if (!isDone && performance.now() < endMs) return;
+    clearInterval(timer);
+    raise(received.signal);
   };
-  // The immediate follows that of `watchReaction`, even if the timer is due before it.
-  setTimeout(() => setImmediate(check), EXIT_CHECK_MS).unref();
+  // A timer that is due runs even in the event loop's last turn. Its immediate runs only if something else keeps the loop
+  // going, and at the latest when the next interval wakes that.
+  const timer = setInterval(() => setImmediate(check).unref(), EXIT_CHECK_MS).unref();
 }
 
 /** Whether this is the error of a program that a termination signal has ended. */

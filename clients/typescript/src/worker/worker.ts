@@ -30,7 +30,7 @@ import type { Parts } from "./parts.js";
 import { Pool, type Runner, STOP_MS } from "./pool.js";
 import { QueueWorkers } from "./queue-workers.js";
 import type { Remainder } from "./remainder.js";
-import { stopOnSignal } from "./signals.js";
+import { hasReceivedSignal, stopOnSignal } from "./signals.js";
 import { Siblings } from "./siblings.js";
 import { Standby } from "./standby.js";
 
@@ -273,8 +273,8 @@ export class Worker {
     const siblings = new Siblings(link, this.#http.channel.place());
     const forgetExit = guardExit({ queueWorkers, intake, standby, siblings });
     const ended = this.#runPool(pool, link, [siblings.join(), standby.start()]).finally(async () => {
-      // A signal is then raised at once, but must not end a program that only this thread keeps alive.
-      if (this.#dropsJobs) await standby.close();
+      // The signal may be raised again, but must not end a program that only the worker's thread or probes keep alive.
+      if (hasReceivedSignal()) await Promise.all([standby.close(), siblings.looked]);
       this.#current = undefined;
       forgetExit();
       siblings.leave(queueWorkers.held.length > 0);
