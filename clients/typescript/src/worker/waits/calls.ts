@@ -4,7 +4,7 @@ import { ActaError } from "../../errors.js";
 import { isRecord } from "../../json.js";
 import type { Wire } from "../../wire.js";
 import { excuse } from "../unawaited.js";
-import type { Forks } from "./forks.js";
+import type { Forks, Use } from "./forks.js";
 import type { Journal } from "./journal.js";
 import { Overtaken } from "./overtaken.js";
 import type { Lateness, Races, Runner } from "./races.js";
@@ -37,6 +37,8 @@ export interface Performer {
   perform(call: StepCall): Promise<unknown>;
   /** Whether the previous call of the name has been undone, so that the new call takes its id. */
   isUndone?(previous: StepCall): Promise<boolean>;
+  /** Whether the call may come from a driver's callback, even in a plain loop. */
+  mayBeDetached?: boolean;
   onReplay?(call: StepCall): Promise<void>;
 }
 
@@ -63,7 +65,7 @@ interface Start {
   name: string;
   within: string[];
   late: Lateness;
-  isStray: boolean;
+  use: Use;
   runner: Runner;
 }
 
@@ -111,11 +113,9 @@ export class Calls {
     const key = keyOf(outer, name);
     run.throwIfDecided();
     if (isInFailedTry(run.attempt)) throw leftOver(name);
-    // A driver often calls a transaction's function from a callback.
-    const isTransactional = performer.isUndone !== undefined;
-    const { isShared, isStray } = this.#forks.use(outer, name, isTransactional);
-    if (isShared || this.#open.has(key)) this.failWithClash(name);
-    const start = { key, name, within, isStray, late: this.#races.lateness(outer), runner: this.#races.enter(outer) };
+    const use = this.#forks.use(outer, name, performer.mayBeDetached);
+    if (use.isShared || this.#open.has(key)) this.failWithClash(name);
+    const start = { key, name, within, use, late: this.#races.lateness(outer), runner: this.#races.enter(outer) };
     const ended = this.#make(start, performer).finally(() => {
       this.#open.delete(key);
       this.#races.leave(start.runner);
@@ -162,7 +162,7 @@ export class Calls {
   }
 
   async #make(start: Start, performer: Performer): Promise<unknown> {
-    const { key, name, within } = start;
+    const { key, name, within, use } = start;
     const { run } = this.#journal;
     let call;
     try {
@@ -173,11 +173,13 @@ export class Calls {
         this.#doubted.delete(last);
       }
       const hasSuccessor = series.taken + 1 < series.calls.length;
-      if (this.#races.wasStray(series.calls[series.taken - 1]?.id) || (start.isStray && hasSuccessor))
-        this.failWithClash(name);
+      // A call that was undone is no longer in the series, so its repeat may come from anywhere.
+      const previous = series.calls[series.taken - 1];
+      if (previous && (use.isUnordered || this.#races.standingOf(previous.id).isStray)) this.failWithClash(name);
+      if (use.isStray && hasSuccessor) this.failWithClash(name);
       call = series.calls[series.taken++] ??= this.#newCall(name);
       call.within = within;
-      this.#forks.recall(within.at(-1), call.id);
+      this.#forks.recall(within.at(-1), name, call.id);
       const names = [call.id, AWAITED_PREFIX + call.id, FAILED_PREFIX + call.id];
       this.#journal.reach(names);
       await this.#journal.ready();
@@ -220,11 +222,11 @@ export class Calls {
     throw new CallError(this.#failures.replay(call, performer.errors));
   }
 
-  async #perform(call: StepCall, { runner, late, isStray }: Start, performer: Performer): Promise<unknown> {
+  async #perform(call: StepCall, { runner, late, use }: Start, performer: Performer): Promise<unknown> {
     const journal = this.#journal;
     const { id, name, within } = call;
     runner.id = id;
-    this.#races.noteIfLate(id, late, isStray);
+    this.#races.noteIfLate(id, late, use);
     await this.#transactions.checkRollbacks([...within, id]);
     if (!(await this.#failures.saveBefore(within, name)))
       throw new CallError(journal.run.raised?.error ?? leftOver(name), "void");

@@ -1,7 +1,7 @@
 // Finds parallel branches that share a name. A branch has no identity, so this goes by each call's async stack.
 
 import { type Place, placeOfCaller } from "./async-stack.js";
-import type { Races } from "./races.js";
+import type { Races, Standing } from "./races.js";
 
 /** A call of `Promise.all`, `allSettled` or `any`. */
 interface Fork {
@@ -23,11 +23,11 @@ interface Scope {
   last: Map<string, { isDetached: boolean; lateCalls: number }>;
 }
 
-interface Use {
-  /** Whether a parallel branch has used the name, or may have. */
+export interface Use extends Standing {
+  /** Whether a parallel branch has used the name. */
   isShared: boolean;
-  /** Whether the call may follow own work in a branch that the handler is not awaiting. No call of its name may follow. */
-  isStray: boolean;
+  /** Whether the name's previous call may be of a parallel branch, and the handler's own work may have set their order. */
+  isUnordered: boolean;
 }
 
 export class Forks {
@@ -37,19 +37,32 @@ export class Forks {
 
   constructor(private readonly races: Races) {}
 
-  /** Notes that the calling code uses a name inside the step `outer`. With `mayBeDetached`, it need not have a branch. */
+  /**
+   * Notes that the calling code uses a name inside the step `outer`. With `mayBeDetached`, a driver may detach every turn
+   * of a loop, so two calls are in doubt only if just one of them is detached.
+   */
   use(outer: string | undefined, name: string, mayBeDetached = false): Use {
-    const place = placeOfCaller();
-    const isDetached = place.isDetached && !mayBeDetached;
+    const { isDetached, branches } = placeOfCaller();
     const scope = this.#scopeOf(outer);
-    const isShared = this.#isUnordered(scope, name, isDetached) || this.#isInOtherBranch(outer, name, place.branches);
-    scope.hasStray ||= isDetached && this.races.isLate;
-    return { isShared, isStray: isDetached && scope.hasStray };
+    const previous = scope.last.get(name);
+    // A late start of the previous call counts too: behind a limiter, the next one begins right after its return.
+    scope.last.set(name, { isDetached, lateCalls: scope.lateCalls });
+    if (this.races.isLate) scope.lateCalls++;
+    const isInDoubt = mayBeDetached ? isDetached !== previous?.isDetached : isDetached || previous?.isDetached === true;
+    const isUnordered = previous !== undefined && isInDoubt && scope.lateCalls > previous.lateCalls;
+    const mayStray = isDetached && !mayBeDetached;
+    scope.hasStray ||= mayStray && this.races.isLate;
+    const isShared = this.#isInOtherBranch(outer, name, branches);
+    return { isShared, isUnordered, isDetached, isStray: mayStray && scope.hasStray };
   }
 
-  /** Notes that this run has come to a call or wait, which may have been stray in the run that made it. */
-  recall(outer: string | undefined, key: string | undefined): void {
-    this.#scopeOf(outer).hasStray ||= this.races.wasStray(key);
+  /** Notes that the name's last use has come to the call or wait `key`, which another branch may have made. */
+  recall(outer: string | undefined, name: string, key: string | undefined): void {
+    const { isDetached, isStray } = this.races.standingOf(key);
+    const scope = this.#scopeOf(outer);
+    const last = scope.last.get(name);
+    if (last) last.isDetached ||= isDetached;
+    scope.hasStray ||= isStray;
   }
 
   forgetInside(outer: string): void {
@@ -61,15 +74,6 @@ export class Forks {
     const scope: Scope = this.#scopes.get(outer) ?? { lateCalls: 0, hasStray: false, last: new Map() };
     this.#scopes.set(outer, scope);
     return scope;
-  }
-
-  /** Whether this call or the name's previous one is detached, and the handler's own work may have set their order. */
-  #isUnordered(scope: Scope, name: string, isDetached: boolean): boolean {
-    const previous = scope.last.get(name);
-    // A late start of the previous call counts too: behind a limiter, the next one begins right after its return.
-    scope.last.set(name, { isDetached, lateCalls: scope.lateCalls });
-    if (this.races.isLate) scope.lateCalls++;
-    return previous !== undefined && (isDetached || previous.isDetached) && scope.lateCalls > previous.lateCalls;
   }
 
   #isInOtherBranch(outer: string | undefined, name: string, branches: Place["branches"]): boolean {

@@ -25,6 +25,14 @@ export interface Lateness {
   runners: Runner[];
 }
 
+/** How a call or wait stood to its handler. */
+export interface Standing {
+  /** Whether its async stack did not lead back to the handler. */
+  isDetached: boolean;
+  /** Whether it may also have followed the handler's own work. No call of its name may follow. */
+  isStray: boolean;
+}
+
 export class Races {
   readonly #journal: Journal;
   readonly #runners = new Set<Runner>();
@@ -69,18 +77,20 @@ export class Races {
     return { atMs: performance.now(), runners };
   }
 
-  /** Makes later runs hold those calls back until they have reached `key`, and tells them if it was stray. */
-  noteIfLate(key: string, { atMs, runners }: Lateness, isStray: boolean): void {
+  /** Makes later runs hold those calls back until they have reached `key`, and tells them its standing. */
+  noteIfLate(key: string, { atMs, runners }: Lateness, { isDetached, isStray }: Standing): void {
     const performed = runners.filter(({ id }) => id !== undefined);
-    if (!performed[0] && !isStray) return;
+    if (!performed[0] && !isDetached) return;
     const afterMs = Math.ceil(atMs - (performed[0]?.beganAtMs ?? atMs));
     const open = performed.map(({ id }) => id);
-    this.#journal.queueNote(LATE_PREFIX + key, { open, afterMs, ...(isStray && { stray: true }) });
+    const standing = { ...(isDetached && { detached: true }), ...(isStray && { stray: true }) };
+    this.#journal.queueNote(LATE_PREFIX + key, { open, afterMs, ...standing });
   }
 
-  /** Whether the call or wait was stray in the run that made it. In this run, another branch may have taken its place. */
-  wasStray(key: string | undefined): boolean {
+  /** That of a call or wait in the run that made it. In this run, another branch may have taken its place. */
+  standingOf(key: string | undefined): Standing {
     const note = key === undefined ? undefined : this.#journal.get(LATE_PREFIX + key);
-    return isRecord(note) && note.stray === true;
+    const { detached, stray } = isRecord(note) ? note : {};
+    return { isDetached: detached === true, isStray: stray === true };
   }
 }

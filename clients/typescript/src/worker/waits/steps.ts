@@ -53,6 +53,8 @@ export class Steps {
     const isFutile = (error: unknown) => transactions.originOf(error) !== undefined;
     return this.calls.make(name, {
       errors: policy.errors,
+      // A query function may stand for any driver.
+      mayBeDetached: given.driver === undefined,
       isUndone: ({ id }) => transactions.isUndone(id, database),
       onReplay: ({ id }) => transactions.noteReplay(id, database),
       perform: (call) => this.tries.repeat(call, policy, () => this.#tryIn(database, call, work, policy), isFutile),

@@ -8,7 +8,7 @@ import type { Wire } from "../../wire.js";
 import type { Calls } from "./calls.js";
 import type { DueWaits } from "./due-waits.js";
 import type { Family } from "./family.js";
-import type { Forks } from "./forks.js";
+import type { Forks, Use } from "./forks.js";
 import type { Journal } from "./journal.js";
 import type { Races } from "./races.js";
 import { traceWait } from "./spans.js";
@@ -166,7 +166,7 @@ export class Waits {
     const key = `${kind}:${count}:${id}`;
     const open = { kind, key, name, isPending: false, isOvertaken: false, mayHaveLost: false };
     const late = this.races.lateness(undefined);
-    return this.#alone(identity, name, open, async (isStray) => {
+    return this.#alone(identity, name, open, async (use) => {
       await this.#begin(key);
       const children = (await spawned) ?? 0;
       const known = () => (children === 0 ? journal.known(key) : undefined);
@@ -174,9 +174,9 @@ export class Waits {
       const askedAtMs = Date.now();
       let answer = await journal.ask(asked, known);
       if (answer.isNew) traceWait({ kind, name, signal, until: answer.pending?.until ?? undefined }, askedAtMs);
-      if (answer.isNew && answer.reached[0]) this.races.noteIfLate(answer.reached[0], late, isStray);
+      if (answer.isNew && answer.reached[0]) this.races.noteIfLate(answer.reached[0], late, use);
       this.#lastSteps.set(identity, answer.reached[0]);
-      this.forks.recall(undefined, answer.reached[0]);
+      this.forks.recall(undefined, `\n${identity}`, answer.reached[0]);
       if (answer.pending) {
         const pending = { ...answer.pending, ...(signal && { signal }) };
         open.isPending = true;
@@ -223,10 +223,11 @@ export class Waits {
   }
 
   /** Waits of one name are told apart by their order, which between parallel branches differs from run to run. */
-  async #alone<T>(identity: string, name: string, open: Open, wait: (isStray: boolean) => Promise<T>): Promise<T> {
+  async #alone<T>(identity: string, name: string, open: Open, wait: (use: Use) => Promise<T>): Promise<T> {
     // No step has a line break in its name.
-    const { isShared, isStray } = this.forks.use(undefined, `\n${identity}`);
-    if (isShared || this.#open.has(identity) || this.races.wasStray(this.#lastSteps.get(identity))) {
+    const use = this.forks.use(undefined, `\n${identity}`);
+    const followsStray = this.races.standingOf(this.#lastSteps.get(identity)).isStray;
+    if (use.isShared || use.isUnordered || followsStray || this.#open.has(identity)) {
       this.journal.run.failForGood(
         "step-name-clash",
         `two parallel branches wait under the name ${JSON.stringify(name)}; give each branch or turn its own name`,
@@ -234,7 +235,7 @@ export class Waits {
     }
     this.#open.set(identity, open);
     try {
-      return await wait(isStray);
+      return await wait(use);
     } finally {
       this.#open.delete(identity);
     }
