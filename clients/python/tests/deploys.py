@@ -1,6 +1,8 @@
 """An application on a server with a test clock, whose handler a test replaces between the runs of a job."""
 
+import itertools
 from datetime import timedelta
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,6 +12,14 @@ from shops import complete, result
 
 HOUR = timedelta(hours=1)
 DAY = timedelta(days=1)
+
+
+class Declined(Exception):
+    pass
+
+
+def failing(times=1):
+    return Mock(side_effect=itertools.chain((Declined("no funds") for _ in range(times)), itertools.repeat("paid")))
 
 
 class Form:

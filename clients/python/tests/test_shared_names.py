@@ -2,10 +2,16 @@
 
 import asyncio
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from deploys import HOUR
+
+CLASH = (
+    'two parallel branches run a step named "pay", so a later run could swap their results; '
+    'give each branch or turn its own name, such as "pay-1"'
+)
 
 CALLS = {
     "step": lambda item: item.aio.step("pay", int),
@@ -221,3 +227,65 @@ def test_a_branch_may_repeat_a_name_in_tasks_that_it_starts_on_its_own_calls(app
 
 def test_a_blocking_handler_may_repeat_a_name_in_event_loops_of_its_own(app):
     assert app.play(lambda item: [asyncio.run(pay(item, turn)) for turn in range(2)]).output == [0, 1]
+
+
+def test_parallel_branches_cannot_share_a_name(app):
+    async def handler(item):
+        await asyncio.gather(*(item.aio.step("pay", int) for _ in range(2)), return_exceptions=True)
+
+    job = app.play(handler, max_attempts=3)
+    assert (job.failure.code, job.failure.message, job.raw["fence"]) == ("step-name-clash", CLASH, 1)
+
+
+def test_threads_cannot_share_a_name(app):
+    def handler(item):
+        for _ in range(2):
+            with ThreadPoolExecutor() as pool:
+                pool.submit(item.step, "pay", int)
+
+    assert app.play(handler).failure.message == CLASH
+
+
+def test_parallel_steps_may_each_have_a_step_of_one_name(app):
+    async def handler(item):
+        async def branch(name, delay):
+            await asyncio.sleep(delay if item.fence == 1 else 0)
+            paid = await item.aio.step("pay", lambda: name)
+            await item.aio.sleep(HOUR, step="pause")
+            return paid
+
+        return await asyncio.gather(
+            item.aio.step("a", lambda: branch("a", 0.1)), item.aio.step("b", lambda: branch("b", 0))
+        )
+
+    assert app.play(handler).output == ["a", "b"]
+
+
+def test_branches_that_come_to_one_name_in_different_runs_never_swap(app):
+    async def handler(item):
+        async def branch(name):
+            await item.aio.wait_signal(name, step=name)
+            return await item.aio.step("pay", lambda: name)
+
+        return await asyncio.gather(branch("a"), branch("b"))
+
+    app.enqueue()
+    app.deploy(handler, raise_errors=False)
+    app.signal("b")
+    app.signal("a")
+    assert app.job.failure.code == "step-name-clash"
+
+
+def test_a_branch_that_reports_first_cannot_share_a_name_with_one_that_waits(app):
+    async def handler(item):
+        async def branch(name, delay):
+            await delay
+            return await item.aio.step("pay", lambda: name)
+
+        async def report():
+            for _ in range(3):
+                await item.aio.progress("working")
+
+        return await asyncio.gather(branch("a", item.aio.sleep(HOUR, step="nap")), branch("b", report()))
+
+    assert app.play(handler).failure.message == CLASH
