@@ -17,6 +17,7 @@ from weakref import ref
 
 from ..._runtime.threads import Runner, current_runner
 from .call_order import CallOrder, Return
+from .thread_order import ThreadOrder, note_handlers_context
 
 SPAWN_PREFIX = "acta.spawn:"
 # The second and later calls of a name.
@@ -90,10 +91,7 @@ class Scope:
     open: dict[tuple[str, ...], Any] = field(default_factory=dict)
     # The last of each that has returned in a task.
     returns: dict[tuple[str, ...], Return] = field(default_factory=dict)
-    # In a blocking handler, the thread that has used each name.
-    threads: dict[str, Runner] = field(default_factory=dict)
-    # In an async handler, a mark for the last call of each name on a thread, or None for one in a task.
-    marks: dict[str, object] = field(default_factory=dict)
+    threads: ThreadOrder = field(default_factory=ThreadOrder)
     # For each name, its latest calls that a rollback may undo. A replayed one has the mark of its transaction.
     undoable: dict[str, list[tuple[Slot, str | None]]] = field(default_factory=dict)
     # Why the try's result must not be saved, even if the function has caught this error.
@@ -112,8 +110,6 @@ class Scope:
 
 
 current_scope: ContextVar[Scope | None] = ContextVar("acta.scope", default=None)
-# The marks of the calls that this context has made on threads. `sync_to_async` hands them back to its task.
-thread_marks: ContextVar[frozenset[object] | None] = ContextVar("acta.thread_marks", default=None)
 
 
 class History:
@@ -199,7 +195,8 @@ class History:
 
     def note_owner(self) -> None:
         self.owner = ref(current_runner())
-        thread_marks.set(frozenset())
+        self._root.threads.owner = threading.current_thread()
+        note_handlers_context()
 
     def load(self, calls: list[dict[str, Any]], last: str | None, around: list[str]) -> None:
         """`calls` are in the order of their numbers."""
@@ -247,6 +244,8 @@ class History:
 
     def is_parallel(self, scope: Scope, identity: tuple[str, ...], caller: ref[Runner]) -> bool:
         """Whether another branch has had the last call or wait of this kind."""
+        if scope.threads.is_parallel(identity, self.is_blocking):
+            return True
         last = scope.returns.pop(identity, None)
         owner = self.owner() if self.owner else None
         return bool(last and asyncio._get_running_loop() and self._call_order.is_parallel(last, owner, caller))

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from weakref import ref
 
 from ..._model.errors import ActaError, FinalFailure
 from ..._runtime.threads import current_runner
 from ..attempt import Attempt
 from . import steps
-from .history import SPAWN_PREFIX, Scope, thread_marks
+from .history import SPAWN_PREFIX, Scope
 
 
 class OpenName:
@@ -34,23 +33,6 @@ class OpenName:
                 del scope.open[key]
         if self._attempt.history.is_parallel(scope, key, self._caller):
             raise self._clash()
-        if self._attempt.history.is_blocking:
-            is_on_thread = not asyncio._get_running_loop()
-            if is_on_thread and scope.threads.setdefault(self._name, current_runner()) is not current_runner():
-                raise self._clash()
-        elif not self._follows_last_call():
-            raise self._clash()
-
-    def _follows_last_call(self) -> bool:
-        """A thread cannot know which task awaits it, so only its context can show that it has made the last call."""
-        scope, mark = self._scope, None if asyncio._get_running_loop() else object()
-        is_first, last = self._name not in scope.marks, scope.marks.get(self._name)
-        scope.marks[self._name] = mark
-        # A pool's own context, as under `run_in_executor`, would hand the mark on to other branches.
-        known = thread_marks.get()
-        if mark and known is not None:
-            thread_marks.set(known - {last} | {mark})
-        return is_first or last is mark or last in (known or ())
 
     def note_return(self) -> None:
         self._attempt.history.note_return(self._scope, (self._name,), self._caller)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, NamedTuple
@@ -111,6 +112,7 @@ class Try:
         self._attempt.history.running.append(self._id)
         self._outside = current_scope.get()
         current_scope.set(self.scope)
+        self.scope.threads.owner = threading.current_thread()
         self.span.attach()
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
