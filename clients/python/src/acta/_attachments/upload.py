@@ -8,7 +8,7 @@ from typing import Any
 
 from .._model.json import encode
 from .._model.request import LONG_PATIENCE, Local, Operation, Request
-from .._model.wire import job_path
+from .._model.wire import bare_names, job_path
 from . import file_rules
 from .attachment import Attachment
 from .source import Source, name_file, open_sources
@@ -27,7 +27,7 @@ def upload_inputs(queue_path: str, batch: list[dict[str, Any]], idempotency_key:
             for source in sorted(sources[index], key=lambda source: source.name):
                 request = yield from _request(f"{queue_path}/uploads", source)
                 key = hashlib.sha256(encode([idempotency_key or uuid.uuid4().hex, index, source.name])).hexdigest()
-                request.headers["Idempotency-Key"] = key
+                request.headers |= {"Idempotency-Key": key, **bare_names(queue_path)}
                 item.setdefault("attachments", []).append((yield request)["id"])
 
 

@@ -86,7 +86,10 @@ class AsyncClient(BaseClient):
         await self._http.connections.close_async()
 
     def queue(self, name: str) -> AsyncQueue:
-        """Refer to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue."""
+        """Refer to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue.
+
+        If a bare name has no queue yet, but one of another kind has that name, its requests raise `ApiError`.
+        """
         return AsyncQueue(self._http, name, self._staging, self._middleware)
 
     async def job(self, job_id: str) -> Job:

@@ -111,7 +111,10 @@ class Client(BaseClient):
         self._http.connections.close()
 
     def queue(self, name: str) -> Queue:
-        """Refer to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue."""
+        """Refer to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue.
+
+        If a bare name has no queue yet, but one of another kind has that name, its requests raise `ApiError`.
+        """
         return Queue(self._http, name, self._staging, self._middleware)
 
     def job(self, job_id: str) -> Job:

@@ -93,11 +93,12 @@ class Listing(Generic[T]):
     path: str | None
     parse: Callable[[dict[str, Any]], T]
     selection: dict[str, Any] = field(default_factory=dict)
+    headers: dict[str, str] = field(default_factory=dict)
 
     def first(self) -> Request | None:
         if self.path is None:
             return None
-        return Request("GET", self.path, params=fields({**self.selection, "limit": _PAGE_SIZE}))
+        return Request("GET", self.path, params=fields({**self.selection, "limit": _PAGE_SIZE}), headers=self.headers)
 
     def after(self, request: Request, page: dict[str, Any]) -> Request | None:
         if not page["next"]:

@@ -154,9 +154,20 @@ def split_queue(queue: str) -> tuple[str, str]:
     return _KIND_OF_PREFIX[prefix], name
 
 
+class _BarePath(str):
+    """The path of a queue that the user has named without its kind."""
+
+
 def queue_path(queue: str) -> str:
     kind, name = split_queue(queue)
-    return f"/queues/{kind}/{segment('queue name', name)}"
+    path = f"/queues/{kind}/{segment('queue name', name)}"
+    return _BarePath(path) if name == queue and is_name(name) else path
+
+
+def bare_names(*paths: str) -> dict[str, str]:
+    """For results of `queue_path`. With this header, the server refuses a name that may mean another kind of queue."""
+    names = [path.rpartition("/")[2] for path in paths if isinstance(path, _BarePath)]
+    return {"Acta-Bare-Names": ",".join(names)} if names else {}
 
 
 def job_path(job_id: str) -> str:

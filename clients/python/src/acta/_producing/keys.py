@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from .._encryption.cipher import Cipher
 from .._model.errors import ApiError
 from .._model.request import Operation, Request
-from .._model.wire import Duration, fields, job_path, queue_path, seconds, split_queue
+from .._model.wire import Duration, bare_names, fields, job_path, queue_path, seconds, split_queue
 from .._runtime.clock import monotonic
 from . import operations
 from .following import Follower, within_wait
@@ -34,24 +34,31 @@ class Target:
     name: str | None = None
     any_id: bool = False
 
-    def selection(self) -> dict[str, Any]:
-        queue = self.queue.name if isinstance(self.queue, BaseQueue) else self.queue
-        if not isinstance(queue, str | None):
-            raise TypeError(f"queue must be a queue's name or client.queue(...), not {queue!r}")
+    def lookup(self) -> Request:
+        queue = self._given_queue()
         qualified = None if queue is None else "/".join(split_queue(queue))
-        return fields({"key": self.text, "queue": qualified, "name": self.name})
+        selection = fields({"key": self.text, "queue": qualified, "name": self.name})
+        return Request("GET", "/lookup", params=selection, headers=bare_names(queue_path(queue)) if queue else {})
 
     def headers(self) -> dict[str, str]:
         """With these, the server refuses a job of another queue."""
-        queue = None if self.any_id else self.selection().get("queue")
-        return {"Acta-Queue": queue_path(queue).removeprefix("/queues/")} if queue else {}
+        if self.any_id or (queue := self._given_queue()) is None:
+            return {}
+        path = queue_path(queue)
+        return {"Acta-Queue": path.removeprefix("/queues/"), **bare_names(path)}
+
+    def _given_queue(self) -> str | None:
+        queue = self.queue._given_name if isinstance(self.queue, BaseQueue) else self.queue
+        if not isinstance(queue, str | None):
+            raise TypeError(f"queue must be a queue's name or client.queue(...), not {queue!r}")
+        return queue
 
 
 def _on_job(
     target: Target, operation: Callable[[str], Operation[T]], limit: Callable[[Request], Request]
 ) -> Operation[T]:
     """An id is tried first, and so costs nothing more. `limit` bounds the lookup by what is left of the call's time."""
-    text, selection = target.text, target.selection()
+    text, lookup = target.text, target.lookup()
     if not isinstance(text, str) or not text:
         raise ValueError(f"{text!r} is not a job id or key")
     unknown_id = None
@@ -63,7 +70,7 @@ def _on_job(
                 raise
             unknown_id = error
     try:
-        found = yield limit(Request("GET", "/lookup", params=selection))
+        found = yield limit(lookup)
     except ApiError as error:
         if error.status != 404 or text in _RESERVED:
             raise

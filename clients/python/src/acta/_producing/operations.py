@@ -11,7 +11,7 @@ from .._items.options import NewItem
 from .._items.typed import as_typed, has_marks, unmarked
 from .._model.job import Added, Job, parse_added
 from .._model.request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
-from .._model.wire import fields, job_path, new_enqueue_key, segment
+from .._model.wire import bare_names, fields, job_path, new_enqueue_key, segment
 from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
 
 _ITEMS_PER_SECOND = 1_000
@@ -27,7 +27,7 @@ def add(
     if not batch:
         return []
     key = segment("key", idempotency_key) if idempotency_key else new_enqueue_key()
-    headers = {"Idempotency-Key": key, **trace_headers()}
+    headers = {"Idempotency-Key": key, **trace_headers(), **bare_names(path)}
     yield from upload_inputs(path, batch, idempotency_key)
     patience = PATIENCE + len(batch) / _ITEMS_PER_SECOND
     body = {"items": list(map(as_typed, batch))}
@@ -40,7 +40,8 @@ def add(
 def find(cipher: Cipher, path: str, **selection: Any) -> Listing[Job]:
     # No job has an empty key, lane, name or status, but the server takes an empty parameter for an absent one.
     is_empty = any(isinstance(value, str) and not value for value in selection.values())
-    return Listing(None if is_empty else f"{path}/items", lambda raw: Job(cipher.decrypt_job(raw)), selection)
+    route = None if is_empty else f"{path}/items"
+    return Listing(route, lambda raw: Job(cipher.decrypt_job(raw)), selection, bare_names(path))
 
 
 def job(cipher: Cipher, job_id: str) -> Operation[Job]:

@@ -24,6 +24,7 @@ class BaseQueue:
     def __init__(self, http: Http, name: str, staging: Staging, middleware: Chain) -> None:
         kind, rest = split_queue(name)
         self.name = f"{kind}/{rest}"
+        self._given_name = name
         self._http = http
         self._staging = staging
         self._middleware = middleware

@@ -11,7 +11,7 @@ from .._items.options import NewItem
 from .._items.typed import as_typed, has_marks, take_acceptance, unmarked, with_mark
 from .._model.json import snapshot
 from .._model.request import Operation, Request
-from .._model.wire import parse_time, segment
+from .._model.wire import bare_names, parse_time, segment
 
 _ITEM_OPTIONS = (
     "name",
@@ -81,9 +81,10 @@ class Declaration:
         self.name = name
         self._body = snapshot({"schedule": expression, **_encode_item(cipher, item), **_encode_options(options)})
         self.path = _path(path, name)
+        self._headers = bare_names(path)
 
     def store(self) -> Operation[Schedule]:
-        request = Request("PUT", self.path, as_typed(self._body))
+        request = Request("PUT", self.path, as_typed(self._body), headers=self._headers)
         if has_marks([self._body]):
             request.unmarked_body = lambda: unmarked(self._body)
         return Schedule._parse((yield request))
@@ -96,7 +97,7 @@ def store(
 
 
 def remove(path: str, name: str) -> Operation[None]:
-    yield Request("DELETE", _path(path, name))
+    yield Request("DELETE", _path(path, name), headers=bare_names(path))
 
 
 def read_all() -> Operation[list[Schedule]]:

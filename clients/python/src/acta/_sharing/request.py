@@ -17,7 +17,7 @@ from .._model.errors import ActaError, ApiError, Unavailable
 from .._model.job import Added, parse_added
 from .._model.json import encode
 from .._model.request import Request
-from .._model.wire import new_enqueue_key
+from .._model.wire import bare_names, new_enqueue_key
 from .._runtime.clock import monotonic
 from .._runtime.contact import expecting_answer
 from .._runtime.logger import logger
@@ -140,7 +140,7 @@ class SharedRequest:
 
     def _request(self, callers: list[Caller]) -> Request:
         body = b'{"items":[%b]}' % b",".join(caller.json for caller in callers)
-        headers = {"Idempotency-Key": self._key}
+        headers = {"Idempotency-Key": self._key, **bare_names(self._path)}
         params = {"shared": "true"} if callers else None
         return Request("POST", f"{self._path}/items", body, params, headers=headers, started=self._callers[0].started)
 

@@ -17,7 +17,7 @@ from .._hooks.tracing import Untraced
 from .._model.errors import ActaError, ApiError, explain_missing_route
 from .._model.remainder import suggest
 from .._model.request import Operation
-from .._model.wire import FOREVER, Duration, fields, parse_time
+from .._model.wire import FOREVER, Duration, bare_names, fields, parse_time
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
 from .._runtime.process import Owner
@@ -170,6 +170,7 @@ class QueueWorker:
 
     def poll_once(self, claim: Claim, wait: float) -> list[Attempt]:
         """Send one long poll."""
+        claim.headers |= bare_names(self.path)
         body = {**self._fields_of(claim), **self.warnings.fields(claim, wait)}
         reply, attempts = self._send_claim("claim", body, claim)
         verdicts = [Verdict.parse(verdict) for verdict in reply.get("verdicts", [])]

@@ -8,7 +8,7 @@ from typing import Any
 
 from .._hooks.tracing import Untraced
 from .._model.errors import ActaError, ApiError, Unavailable, explain_missing_route
-from .._model.wire import FOREVER, fields
+from .._model.wire import FOREVER, bare_names, fields
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Declaration
 from .._runtime.logger import logger
@@ -101,9 +101,11 @@ class QueueWorkers:
     def _register_failures(self, retry_while: Callable[[], bool]) -> None:
         """Have the ledger keep final failures for the on-failure handlers."""
         while self._unregistered:
-            path, body = f"{self._unregistered[-1]._path}/on-failure", fields({"names": self._failure_names})
+            path, body = self._unregistered[-1]._path, fields({"names": self._failure_names})
             try:
-                self._first.http.send("POST", path, body, retry_while=retry_while)
+                self._first.http.send(
+                    "POST", f"{path}/on-failure", body, headers=bare_names(path), retry_while=retry_while
+                )
             except ApiError as error:
                 explain_missing_route(error, "on_failure")
                 raise
@@ -188,6 +190,7 @@ class QueueWorkers:
             for name, queue_worker in by_name.items()
         ]
         body = {"queues": entries, **self._first.lease, **poll_fields}
+        claim.headers |= bare_names(*(queue_worker.path for queue_worker in order))
         self._unanswered[claim] = order
         try:
             response = self._first.post_claim("/claim", body, claim, **options)

@@ -76,7 +76,7 @@ class Task(Generic[P, R]):
     def item(self, /, *args: P.args, **kwargs: P.kwargs) -> NewItem:
         """The job for these arguments, for `enqueue_many`, `spawn` or `schedule`. A spawn uses the task's queue."""
         payload = accepted(self.name, self._signature.to_payload(args, kwargs))
-        return cast(NewItem, {**self._options, "payload": payload, TASK_QUEUE: self._queue.name})
+        return cast(NewItem, {**self._options, "payload": payload, TASK_QUEUE: self._queue._given_name})
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Added:
         """Add a job. Raises TypeError or ValueError if the arguments do not fit the function."""

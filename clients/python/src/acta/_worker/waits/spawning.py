@@ -14,7 +14,7 @@ from ..._items.options import NewItem
 from ..._items.typed import as_typed
 from ..._model.errors import ActaError, ApiError, Cancelled, LeaseLost
 from ..._model.request import LONG_PATIENCE
-from ..._model.wire import job_path, queue_path, split_queue
+from ..._model.wire import bare_names, job_path, queue_path, split_queue
 from ..._model.workflow import Spawned
 from ..._producing.producer import BaseQueue
 from ..attempt import Attempt
@@ -87,7 +87,8 @@ class Spawn(StepCall):
                 raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
             usual = _usual_queue(attempt, queue)
             queues = [str(item.get(TASK_QUEUE, usual)) if queue is None else usual for item in given]
-            _Spawn(attempt, self._step, children, queues, self._detached).add(list(dict.fromkeys(queues)) or [usual])
+            spawn = _Spawn(attempt, self._step, children, queues, self._detached)
+            spawn.add(list(dict.fromkeys(spawn.queues)) or [_qualified(usual)])
         except (Cancelled, LeaseLost):
             raise
         except Exception as error:
@@ -104,9 +105,13 @@ def _usual_queue(attempt: Attempt, queue: str | BaseQueue | None) -> str:
     if queue is None:
         return attempt.queue.removesuffix(FAILURE_SUFFIX) if "failure" in attempt.raw else attempt.queue
     if isinstance(queue, str):
-        return "/".join(split_queue(queue))
+        return queue
     attempt.cipher.require_key_of(queue._cipher, "the children's queue")
-    return queue.name
+    return queue._given_name
+
+
+def _qualified(queue: str) -> str:
+    return "/".join(split_queue(queue))
 
 
 class _Spawn:
@@ -116,14 +121,16 @@ class _Spawn:
         self._step = step
         self._children = children
         # The queue of each child.
-        self._queues = queues
+        self.queues = list(map(_qualified, queues))
+        # Each part has all of them, so that a refusal leaves no child behind.
+        self._bare_names = bare_names(*map(queue_path, dict.fromkeys(queues)))
         self._detached = detached
         self._parts: list[Part] = []
 
     def add(self, queues: list[str]) -> None:
         """Send inside the enqueue hooks of all these queues, so that a hook that refuses leaves no child behind."""
         queue, *others = queues
-        indexes = [index for index, own in enumerate(self._queues) if own == queue]
+        indexes = [index for index, own in enumerate(self.queues) if own == queue]
 
         def send(children: list[NewItem]) -> Spawned:
             for index, child in zip(indexes, children, strict=True):
@@ -138,9 +145,9 @@ class _Spawn:
 
     def _send(self, last_queue: str) -> None:
         batch = encode_items(self._children)
-        is_divided = len(set(self._queues)) > 1
+        is_divided = len(set(self.queues)) > 1
         if is_divided:
-            self._parts = spawn_parts.divide(self._step, self._queues, batch)
+            self._parts = spawn_parts.divide(self._step, self.queues, batch)
         else:
             self._parts = [Part(last_queue, list(range(len(batch))), self._step)]
         self._refuse_changed_items()
@@ -184,7 +191,9 @@ class _Spawn:
         # The step's name makes a repeat harmless.
         with attempt.explaining_refusals():
             try:
-                return attempt.holder.post(path, body, headers=trace_headers(), timeout=patience).json()
+                return attempt.holder.post(
+                    path, body, headers=trace_headers() | self._bare_names, timeout=patience
+                ).json()
             except LeaseLost as error:
                 if attempt.outcome is None:
                     attempt.holder.lose(attempt, str(error))
