@@ -22,6 +22,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::{Caller, Tokens};
+use crate::bare_names::ClearNames;
 use crate::identity::KnownId;
 use crate::polls::Polls;
 use crate::problem::Problem;
@@ -62,6 +63,7 @@ pub(crate) struct App {
     pub(crate) tokens: Cached<Tokens>,
     pub(crate) earlier_revocations: OnceCell<bool>,
     pub(crate) ledger_id: KnownId,
+    pub(crate) clear_names: ClearNames,
     write_probe: Cached<()>,
     /// Set once the server has seen a token, so that revoking the last token does not open the server.
     pub(crate) has_seen_tokens: std::sync::OnceLock<()>,
@@ -85,6 +87,7 @@ impl App {
             tokens: Cached::default(),
             earlier_revocations: OnceCell::new(),
             ledger_id: KnownId::default(),
+            clear_names: ClearNames::default(),
             write_probe: Cached::default(),
             has_seen_tokens: std::sync::OnceLock::new(),
             polls: Polls::default(),

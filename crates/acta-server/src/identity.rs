@@ -15,7 +15,7 @@ pub(crate) const HEADER: &str = "acta-ledger";
 /// What a client sends until it has been told the id.
 const UNKNOWN: &str = "unknown";
 
-/// A database may be dropped and created again under a running server. A read for each request would cost a round trip.
+/// A schema may be dropped and created again under an open connection. A read for each request would cost a round trip.
 const MAX_AGE: Duration = Duration::from_secs(30);
 
 /// The ledger's id, and when it was read.

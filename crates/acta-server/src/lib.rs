@@ -11,6 +11,7 @@ mod anonymous;
 mod api;
 mod app;
 mod auth;
+mod bare_names;
 mod extract;
 mod identity;
 mod polls;

@@ -15,8 +15,8 @@ use utoipa::{PartialSchema, ToSchema};
 
 use crate::app::App;
 use crate::auth::{Access, Caller};
-use crate::identity;
 use crate::problem::Problem;
+use crate::{bare_names, identity};
 
 pub(super) struct Route {
     method: String,
@@ -196,8 +196,9 @@ pub(crate) async fn guard(
     let mut ledger_id = None;
     if access != Access::Public {
         let caller = Caller::authenticate(&app, &parts, access).await?;
-        parts.extensions.insert(caller);
         ledger_id = identity::check(&app, &parts.headers).await?;
+        bare_names::check(&app, &caller, &parts.headers).await?;
+        parts.extensions.insert(caller);
     }
     // A request to a private server does not show that workers can reach the other servers.
     if access == super::robots::ROBOT && app.config.private.is_none() {

@@ -25,6 +25,7 @@ pub use crate::ops::claims::verdicts::Verdict;
 pub use crate::ops::claims::workers::{HeldJobs, shares_name};
 pub use crate::ops::imports::spelling;
 pub use crate::ops::jobs::{phases, timeline};
+pub use crate::ops::queue::bare_names::BareName;
 pub use crate::ops::remote::api as remote;
 pub use crate::ops::replacing::{CHOOSE_STEPS, Cell, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, SheetRow, TAKE_AS_WRITTEN};
 pub use crate::schema::Schema;

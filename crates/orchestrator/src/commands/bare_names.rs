@@ -1,5 +1,6 @@
-//! A bare queue name means a job queue here, but another kind in the clients. So one that may mean either is refused.
+//! Refuses a bare queue name, which here means a job queue, if it may mean another.
 
+use acta::internal::BareName;
 use acta_core::{Family, Namespace};
 use anyhow::Result;
 use clap::ArgMatches;
@@ -25,13 +26,9 @@ pub(super) async fn refuse_namesakes(settings: &Settings, command: &Command, que
     if queues.is_empty() || !command.uses_ledger() {
         return Ok(());
     }
-    match find_namesakes(settings, queues).await {
+    match find_doubt(settings, queues).await {
         Ok(None) => Ok(()),
-        Ok(Some((queue, suggestion))) => {
-            let message = format!("{} means {queue:#}, and there is no such queue", queue.name());
-            let hint = format!("{suggestion} To mean a new job queue, write {queue:#}");
-            Err(CliError::new(Exit::NotFound, message).hint(hint).into())
-        }
+        Ok(Some(refusal)) => Err(refusal.into()),
         // A worker waits for its server, and then warns.
         Err(_) if matches!(command, Command::Worker(_)) => Ok(()),
         Err(error) if error.downcast_ref().is_some_and(acta_core::Error::is_forbidden) => Ok(()),
@@ -39,14 +36,11 @@ pub(super) async fn refuse_namesakes(settings: &Settings, command: &Command, que
     }
 }
 
-async fn find_namesakes<'q>(settings: &Settings, queues: &'q [Namespace]) -> Result<Option<(&'q Namespace, String)>> {
+async fn find_doubt(settings: &Settings, queues: &[Namespace]) -> Result<Option<CliError>> {
     let ledger = settings.open_quietly().await?;
     for namespace in queues {
-        let queue = ledger.queue_at(namespace);
-        if !queue.exists().await?
-            && let Some(suggestion) = queue.suggestion().await?
-        {
-            return Ok(Some((namespace, suggestion)));
+        if let BareName::Doubtful { message, hint } = BareName::of(&ledger.queue_at(namespace), |_| true).await? {
+            return Ok(Some(CliError::new(Exit::NotFound, message).hint(hint)));
         }
     }
     Ok(None)

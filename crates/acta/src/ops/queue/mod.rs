@@ -1,5 +1,6 @@
 //! One queue: pausing and deleting it.
 
+pub(crate) mod bare_names;
 pub(crate) mod failure_queues;
 pub(crate) mod lanes;
 pub(crate) mod limit_holds;
