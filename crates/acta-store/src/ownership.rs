@@ -4,10 +4,11 @@ use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use acta_core::Result;
 use acta_core::store::Finding;
-use acta_core::{Error, Result};
 
 use crate::Address;
+use crate::internal::replaced;
 
 /// Options that give a new file to its owner alone. On Windows, the folder's access list decides.
 pub(crate) fn private_file() -> OpenOptions {
@@ -65,8 +66,7 @@ impl OpenedFile {
         if opened == found.as_ref() {
             return Ok(());
         }
-        let why = "it was deleted or replaced while it was open; put it back, or restart this process".into();
-        Err(Error::Unavailable { place: self.path.display().to_string(), why })
+        Err(replaced(self.path.display().to_string()))
     }
 }
 

@@ -28,3 +28,9 @@ pub use crate::platform::host_name;
 pub fn memory_store(clock: Arc<dyn Clock>) -> Arc<dyn Store> {
     Arc::new(MemoryStore::new(clock, Box::new(Seeded::new(1))))
 }
+
+/// The error of a store whose ledger is no longer the one that it has opened.
+pub fn replaced(place: String) -> acta_core::Error {
+    let why = "it was deleted or replaced while it was open; put it back, or restart this process".into();
+    acta_core::Error::Unavailable { place, why }
+}

@@ -121,9 +121,12 @@ impl PrivateStore {
         }
     }
 
-    /// Fails if the ledger's file has been deleted or replaced. Jobs would then go where nobody else can find them.
-    pub fn check_file(&self) -> Result<()> {
-        self.file.as_ref().map_or(Ok(()), OpenedFile::check)
+    /// Fails if the ledger has been deleted or replaced, so that it has to be opened again.
+    pub fn check(&self) -> Result<()> {
+        match &self.opened {
+            Opened::Postgres(store) => store.check_sameness(),
+            _ => self.file.as_ref().map_or(Ok(()), OpenedFile::check),
+        }
     }
 }
 

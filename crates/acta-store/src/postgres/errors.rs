@@ -61,7 +61,7 @@ pub(super) fn translate(place: &str, family: Option<Family>, error: &tokio_postg
         None if !error.is_closed() && error.to_string().contains("deserializing") => {
             Error::Unreadable { place: place.into(), why: with_source(error) }
         }
-        None if with_source(error).contains("UnknownIssuer") => {
+        None if has_unknown_issuer(error) => {
             Error::misconfigured(place, format!("{}; name its issuer with sslrootcert=FILE", with_source(error)))
         }
         None if is_misconfigured(error) => Error::misconfigured(place, with_source(error)),
@@ -79,6 +79,12 @@ fn is_misconfigured(error: &tokio_postgres::Error) -> bool {
 
 pub(super) fn unavailable(place: &str, why: String) -> Error {
     Error::Unavailable { place: place.into(), why }
+}
+
+fn has_unknown_issuer(error: &tokio_postgres::Error) -> bool {
+    let of_socket = std::error::Error::source(error).and_then(|source| source.downcast_ref::<std::io::Error>());
+    let of_tls = of_socket.and_then(std::io::Error::get_ref).and_then(|source| source.downcast_ref());
+    matches!(of_tls, Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)))
 }
 
 fn with_source(error: &dyn std::error::Error) -> String {

@@ -180,6 +180,11 @@ impl PostgresStore {
         }
     }
 
+    #[cfg_attr(not(all(feature = "sqlite", feature = "file")), allow(dead_code, reason = "for private servers"))]
+    pub(crate) fn check_sameness(&self) -> Result<()> {
+        self.db.connector().sameness.check(self.db.place())
+    }
+
     /// The current time, if a clock is injected.
     fn given_now(&self) -> Option<i64> {
         self.clock.as_ref().map(|clock| clock.now().as_millis())

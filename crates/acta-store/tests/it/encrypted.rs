@@ -66,7 +66,7 @@ fn url_options_control_tls_and_certificate_verification() {
         try_open(&format!("{by_number}?sslmode=verify-ca&sslrootcert={ours}")).await.unwrap();
         for (url, expected) in [
             // The CA is not in the system's trust store.
-            (format!("{by_name}?sslmode=verify-full"), "certificate"),
+            (format!("{by_name}?sslmode=verify-full"), "name its issuer with sslrootcert"),
             (format!("{by_name}?sslmode=verify-full&sslrootcert={another}"), "certificate"),
             (format!("{by_name}?sslmode=require&sslrootcert={another}"), "certificate"),
             // The certificate does not cover this host name.

@@ -109,7 +109,7 @@ impl PrivateLedger {
 
     /// Fails if the ledger has to be opened again.
     pub fn check(&self) -> Result<()> {
-        self.store.check_file()
+        self.store.check()
     }
 
     /// Does the background work until `stop`, or until [`PrivateLedger::check`] fails.

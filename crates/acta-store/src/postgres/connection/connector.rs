@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use acta_core::{Error, Family, Random as _, Result};
 use deadpool::managed::{Manager, Metrics, RecycleError, RecycleResult};
 use deadpool_postgres::ClientWrapper;
-use futures_util::future::select_all;
+use futures_util::future::{join, select_all};
 use tokio::task::AbortHandle;
 use tokio_postgres::config::{LoadBalanceHosts, SslMode, TargetSessionAttrs};
 use tokio_postgres::error::SqlState;
@@ -18,6 +18,7 @@ use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{AsyncMessage, Client, Config, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::sameness::Sameness;
 use super::silence::Traffic;
 use super::url::{CONNECT_TIMEOUT, Url};
 use crate::internal::health::Health;
@@ -49,6 +50,7 @@ pub(crate) struct Connector {
     preferred: AtomicUsize,
     /// Incremented when a server turns out to be read-only or silent. Older connections are not reused.
     generation: Arc<AtomicUsize>,
+    pub(crate) sameness: Sameness,
 }
 
 impl std::fmt::Debug for Connector {
@@ -73,6 +75,7 @@ impl Connector {
             place: url.to_string(),
             preferred: usize::from(first).into(),
             generation: Arc::default(),
+            sameness: Sameness::default(),
         })
     }
 
@@ -206,10 +209,12 @@ impl Manager for Connector {
         let traffic = Traffic::new();
         let task = tokio::spawn(drive(transport, traffic.clone()));
         let (transport, client) = (task.abort_handle(), ClientWrapper::new(client, task));
-        let isolation =
-            tokio::time::timeout(CONNECT_TIMEOUT, client.query_typed_one("SHOW default_transaction_isolation", &[]))
+        let isolation = client.query_typed_one("SHOW default_transaction_isolation", &[]);
+        let (isolation, has_ledger) =
+            tokio::time::timeout(CONNECT_TIMEOUT, join(isolation, self.sameness.look(&client)))
                 .await
                 .map_err(|_| errors::unavailable(&self.place, "no response after connecting".into()))?;
+        self.sameness.check(&self.place)?;
         let isolation = isolation.map_err(|error| errors::translate(&self.place, None, &error))?;
         let is_read_committed = get::<&str>(&isolation, 0)? == "read committed";
         Ok(Connection {
@@ -217,7 +222,7 @@ impl Manager for Connector {
             transport,
             traffic,
             tls: self.credentials.lock().unwrap_or_else(PoisonError::into_inner).tls.clone(),
-            is_cancelled: AtomicBool::new(false),
+            is_retired: AtomicBool::new(!has_ledger),
             full_at: Arc::clone(&self.full_at),
             is_read_committed,
             place: self.place.clone(),
@@ -228,10 +233,10 @@ impl Manager for Connector {
 
     async fn recycle(&self, connection: &mut Connection, _: &Metrics) -> RecycleResult<Error> {
         if connection.is_closed()
-            || connection.is_cancelled.load(Relaxed)
+            || connection.is_retired.load(Relaxed)
             || connection.opened_in != self.generation.load(Relaxed)
         {
-            return Err(RecycleError::message("closed, cancelled or read-only"));
+            return Err(RecycleError::message("closed, retired or read-only"));
         }
         Ok(())
     }
@@ -242,8 +247,8 @@ pub(crate) struct Connection {
     transport: AbortHandle,
     pub(crate) traffic: Traffic,
     tls: MakeRustlsConnect,
-    /// A cancel request can arrive late and hit another statement, so the connection is not used again.
-    is_cancelled: AtomicBool,
+    /// It is not used again: a cancel request may arrive late and hit another statement, or it has found no ledger.
+    is_retired: AtomicBool,
     full_at: Arc<Mutex<Option<Instant>>>,
     /// The session's default isolation level is the one that the ledger needs.
     pub(crate) is_read_committed: bool,
@@ -265,7 +270,7 @@ impl Connection {
         if tokio::time::timeout(CANCEL_AFTER, &mut idle).await.is_ok() {
             return;
         }
-        self.is_cancelled.store(true, Relaxed);
+        self.is_retired.store(true, Relaxed);
         // A pooler forwards the request only while the connection is open. If it fails, the lock timeout still applies.
         let cancel = async {
             self.client.cancel_token().cancel_query(self.tls.clone()).await?;

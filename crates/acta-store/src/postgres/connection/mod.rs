@@ -4,7 +4,8 @@ pub(super) mod capacity;
 pub(super) mod connector;
 pub(super) mod conninfo;
 pub(super) mod passfile;
-pub(super) mod silence;
+pub(super) mod sameness;
+mod silence;
 pub(super) mod tls;
 pub(super) mod url;
 

@@ -19,6 +19,8 @@ pub(super) struct Found {
     pub(super) format: Format,
     /// The finished steps of later migrations, by version and name.
     pub(super) done: Vec<(i64, String)>,
+    /// When the first migration ran. That tells the ledger from a later one in its place, and a dump keeps it.
+    pub(super) created_at: Option<i64>,
 }
 
 /// Returns `None` without a ledger. Rejects an unrelated or incomplete schema, and one that does not admit `release`.
@@ -39,22 +41,22 @@ pub(super) async fn inspect(place: &str, client: &Client, release: &Release) -> 
         let why = "is incomplete: it has ledger tables but no migration history";
         return if has_jobs { Err(unreadable("schema acta", why.into())) } else { Ok(None) };
     }
-    let (format, history, done) = if has_format {
+    let (format, history, done, created_at) = if has_format {
         let state = one(statement!("migration_state")).await?;
         let pairs = |first| -> Result<Vec<(i64, String)>> {
             let (versions, names): (Option<Vec<i32>>, Option<Vec<String>>) =
                 (get(&state, first)?, get(&state, first + 1)?);
             Ok(versions.into_iter().flatten().map(i64::from).zip(names.into_iter().flatten()).collect())
         };
-        (codec::format(&state)?, pairs(2)?, pairs(4)?)
+        (codec::format(&state)?, pairs(2)?, pairs(4)?, get(&state, 6)?)
     } else {
         let rows = query(statement!("migration_history")).await?;
         let history = rows.iter().map(|row| Ok((get::<i32>(row, 0)?.into(), get(row, 1)?)));
-        (Format::UNRECORDED, history.collect::<Result<_>>()?, Vec::new())
+        (Format::UNRECORDED, history.collect::<Result<_>>()?, Vec::new(), None)
     };
     if format.oldest > release.format.version {
         return Err(Error::not_admitted(place, format.oldest));
     }
     let version = version_of(release.migrations, &history, format.version > release.format.version);
-    Ok(Some(Found { version: version.map_err(|why| unreadable("schema acta", why))?, format, done }))
+    Ok(Some(Found { version: version.map_err(|why| unreadable("schema acta", why))?, format, done, created_at }))
 }

@@ -94,7 +94,7 @@ pub fn pending(version: Option<i64>) -> Pending {
         Some(version) if version >= FIRST_RECORDED.0 => FIRST_RECORDED.1,
         _ => Format::UNRECORDED,
     };
-    Plan::new(&RELEASE, version.map(|version| Found { version, format, done: Vec::new() })).pending()
+    Plan::new(&RELEASE, version.map(|version| Found { version, format, done: Vec::new(), created_at: None })).pending()
 }
 
 async fn found(db: &Connections, release: &Release) -> Result<Option<Found>> {
@@ -114,12 +114,16 @@ pub(super) async fn version(db: &Connections) -> Result<Option<i64>> {
 
 /// Creates the ledger if it is missing. An existing one must admit this release and have all of its migrations.
 pub(super) async fn create_or_accept(db: &Connections) -> Result<()> {
-    let Some(version) = version(db).await? else {
-        return migrate(db, &RELEASE, &MigrateOptions::default()).await.map(drop);
+    let Found { version, created_at, .. } = loop {
+        match found(db, &RELEASE).await? {
+            Some(found) => break found,
+            None => migrate(db, &RELEASE, &MigrateOptions::default()).await?,
+        };
     };
     if version < RELEASE.newest() {
         let why = format!("is version {version}; `orchestrator migrate` upgrades it to version {}", RELEASE.newest());
         return Err(db.unreadable("schema acta", why));
     }
+    db.connector().sameness.expect(created_at);
     Ok(())
 }

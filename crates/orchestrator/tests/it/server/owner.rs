@@ -4,6 +4,9 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
 use std::process::Stdio;
 
+use acta_testkit::postgres::sql;
+
+use super::access::token;
 use super::{CLOSED, Served};
 use crate::common::{Ended, Fixture, Running, ended, until};
 
@@ -98,6 +101,45 @@ fn a_server_whose_ledger_is_deleted_accepts_no_job() {
         std::fs::rename(fixture.path().join("gone"), fixture.path().join("root")).unwrap();
         server.add();
     }
+}
+
+#[test]
+fn a_server_whose_database_is_created_again_accepts_no_job() {
+    let fixture = Fixture::on("postgres");
+    let server = Served::start(&fixture, &[]);
+    server.add();
+    let run = |script: &str| {
+        let disconnect = "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity \
+            WHERE datname = current_database() AND pid <> pg_backend_pid()";
+        sql(&fixture.location(), script).unwrap();
+        sql(&fixture.location(), disconnect).unwrap();
+    };
+    run("ALTER SCHEMA acta RENAME TO former");
+    fixture.ok("migrate");
+    let add = || server.send("POST Q/items", &[], r#"{"items": [{"payload": 1}]}"#);
+    until("the server names the cause", || add().text.contains("deleted or replaced"));
+    assert!(fixture.jobs().is_empty());
+
+    run("DROP SCHEMA acta CASCADE; ALTER SCHEMA former RENAME TO acta");
+    until("the server uses its ledger again", || add().status < 300);
+}
+
+#[test]
+fn a_bare_name_is_refused_if_the_caller_sees_only_a_queue_of_another_kind() {
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
+    fixture.put("jobs/t", "1");
+    let add = |token: &str, names: &str| {
+        let headers = [("authorization", token), ("acta-bare-names", names)];
+        server.send("POST Q/items", &headers, r#"{"items": [{"payload": 1}]}"#)
+    };
+    let operator = token(&fixture, "admin --role operator");
+    let refusal = add(&operator, "other, t");
+    assert!(refusal.status == 400 && refusal.text.contains("did you mean jobs/t?"), "{refusal:?}");
+    assert_eq!(fixture.json("queues list").len(), 1);
+
+    assert!(add(&token(&fixture, "shop --grant add=transactions/t"), "t").status < 300);
+    assert!(add(&operator, "other, t").status < 300);
 }
 
 #[test]

@@ -16,11 +16,15 @@ SELECT version, name FROM acta.migrations ORDER BY version
 
 -- name: migration_state
 -- One statement, because the last step of a migration changes all three tables.
-SELECT g.format, g.oldest_format, h.versions, h.names, s.versions, s.steps
+SELECT g.format, g.oldest_format, h.versions, h.names, s.versions, s.steps, h.created_at
 FROM acta.ledger g,
-     (SELECT array_agg(version ORDER BY version) AS versions, array_agg(name ORDER BY version) AS names
+     (SELECT array_agg(version ORDER BY version) AS versions, array_agg(name ORDER BY version) AS names,
+             min(applied_at) FILTER (WHERE version = 1) AS created_at
       FROM acta.migrations) h,
      (SELECT array_agg(version) AS versions, array_agg(step) AS steps FROM acta.migration_steps WHERE is_done) s
+
+-- name: created_at
+SELECT applied_at FROM acta.migrations WHERE version = 1
 
 -- name: live_processes
 SELECT kind, key, value, expires_at FROM acta.records
