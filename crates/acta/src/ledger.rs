@@ -123,11 +123,12 @@ impl Ledger {
         Self::open(url).await
     }
 
-    /// Wraps any store, using the system clock.
+    /// Wraps any store, using the system clock. If `ACTA_ENCRYPTION_KEYS` is set, it has [`Encryption`].
     pub fn over(store: Arc<dyn Store>) -> Self {
         // The store has no address, so take it that a program uses the same one whenever it starts in the same way.
         let start = (std::env::current_dir().ok(), std::env::args_os().collect::<Vec<_>>());
-        Self::by_clock(store, Arc::new(SystemClock)).at(&format!("{start:?}"))
+        let encryption = Encryption::from_environment().unwrap_or_else(Encryption::refusing);
+        Self::by_clock(store, Arc::new(SystemClock)).at(&format!("{start:?}")).middleware(encryption)
     }
 
     /// Wraps any store that uses this clock. It is for tests: a claim lasts exactly as long as its lease, even through

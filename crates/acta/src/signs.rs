@@ -132,11 +132,28 @@ mod system {
         fs::rename(unready, path).map(|()| socket)
     }
 
-    /// Node.js holds a stream socket, and gVisor refuses a probe of the wrong type. So both types must be refused.
     pub(super) fn is_dead(path: &Path) -> bool {
-        let is_refusal = |error: std::io::Error| error.kind() == ErrorKind::ConnectionRefused;
+        refuses_all(path, |error| error.kind() == ErrorKind::ConnectionRefused)
+    }
+
+    /// Node.js holds a stream socket, and gVisor refuses a probe of the wrong type. So both types must be refused.
+    fn refuses_all(path: &Path, is_refusal: fn(std::io::Error) -> bool) -> bool {
         UnixDatagram::unbound().is_ok_and(|probe| probe.connect(path).is_err_and(is_refusal))
             && UnixStream::connect(path).is_err_and(is_refusal)
+    }
+
+    #[test]
+    fn a_live_socket_of_either_type_is_not_dead_where_the_wrong_type_is_refused() {
+        let as_in_gvisor = |error: std::io::Error| {
+            error.kind() == ErrorKind::ConnectionRefused
+                || error.raw_os_error() == Some(rustix::io::Errno::PROTOTYPE.raw_os_error())
+        };
+        let folder = tempfile::tempdir().unwrap();
+        let paths = ["stream", "datagram"].map(|name| folder.path().join(name));
+        let held = (std::os::unix::net::UnixListener::bind(&paths[0]).unwrap(), hold(&paths[1]).unwrap());
+        assert!(!paths.iter().any(|path| refuses_all(path, as_in_gvisor)));
+        drop(held);
+        assert!(paths.iter().all(|path| refuses_all(path, as_in_gvisor)));
     }
 }
 

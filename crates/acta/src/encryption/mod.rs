@@ -33,6 +33,8 @@ pub struct Encryption {
     is_relay: bool,
     /// Set for a server whose process has keys.
     has_unused_keys: bool,
+    /// Why the keys that were given cannot be used.
+    fault: Option<Arc<Error>>,
 }
 
 impl std::fmt::Debug for Encryption {
@@ -102,7 +104,12 @@ impl Encryption {
 
     /// The default of a ledger without keys. It encrypts nothing, and handlers are not given encrypted values.
     pub(crate) fn without_keys() -> Self {
-        Self { keys: Arc::default(), readable: Arc::default(), is_relay: false, has_unused_keys: false }
+        Self { keys: Arc::default(), readable: Arc::default(), is_relay: false, has_unused_keys: false, fault: None }
+    }
+
+    /// Refuses every value with this error, instead of storing it as plain text.
+    pub(crate) fn refusing(fault: Error) -> Self {
+        Self { fault: Some(Arc::new(fault)), ..Self::without_keys() }
     }
 
     pub(crate) fn relay(&self) -> Self {
@@ -126,7 +133,7 @@ impl Encryption {
     }
 
     pub(crate) fn has_keys(&self) -> bool {
-        !self.keys.is_empty()
+        !self.keys.is_empty() || self.fault.is_some()
     }
 
     pub(crate) fn encrypt_payload(&self, payload: &mut Json) -> Result<()> {
@@ -139,7 +146,7 @@ impl Encryption {
     }
 
     fn seal(&self, scope: &str, readable: &Readable, value: &mut Json) -> Result<()> {
-        let Some(key) = self.keys.first() else { return Ok(()) };
+        let Some(key) = self.keys.first() else { return self.fault.as_deref().cloned().map_or(Ok(()), Err) };
         // Nothing is encrypted twice.
         let plain = self.decrypt(value)?;
         let too_large = || {
@@ -185,6 +192,24 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+
+    /// The environment can be set only for another process, so the test runs itself.
+    #[tokio::test]
+    async fn a_ledger_over_any_store_follows_the_environment() {
+        const KEY: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
+        let Ok(keys) = std::env::var("ACTA_ENCRYPTION_KEYS") else {
+            for keys in [KEY, "malformed"] {
+                let mut itself = std::process::Command::new(std::env::current_exe().unwrap());
+                let ended = itself.arg("over_any_store").env("ACTA_ENCRYPTION_KEYS", keys).output().unwrap();
+                assert!(String::from_utf8_lossy(&ended.stdout).contains("ok. 1 passed"), "{ended:?}");
+            }
+            return;
+        };
+        let ledger = crate::Ledger::over(acta_store::internal::memory_store(Arc::new(acta_core::SystemClock)));
+        let mut payload = Json::new("1").unwrap();
+        let outcome = ledger.encryption().encrypt_payload(&mut payload);
+        assert_eq!((outcome.is_ok(), Envelope::of(&payload).is_some()), (keys == KEY, keys == KEY));
+    }
 
     #[test]
     fn envelopes_agree_with_the_shared_vectors() {

@@ -81,7 +81,7 @@ pub(super) fn choose(file: &SettingsFile, args: &Args, matches: &ArgMatches) -> 
     };
     let address = of_provider(provider, database, &root)?;
     if provider_from == Origin::Default && root_from != Origin::Flag && !root.join("acta.db").exists() {
-        refuse_other_candidates(database, (root_from == Origin::Default).then_some(&root))?;
+        refuse_other_candidates(&args.command, database, (root_from == Origin::Default).then_some(&root))?;
     }
     let ledger_from = if provider == "postgres" { database_from } else { Origin::Default };
     origins.extend([("provider", provider.into(), provider_from), ("ledger", address.to_string(), ledger_from)]);
@@ -115,9 +115,16 @@ fn two_ledgers(one: &str, other: &str) -> anyhow::Error {
 }
 
 /// Before a command uses a new SQLite ledger that no setting has chosen: refuses if the user may mean another.
-fn refuse_other_candidates(database_url: Option<&String>, default_root: Option<&Path>) -> Result<()> {
+fn refuse_other_candidates(
+    command: &Command,
+    database_url: Option<&String>,
+    default_root: Option<&Path>,
+) -> Result<()> {
+    let prepares_server = matches!(command, Command::Serve(_) | Command::Migrate(_) | Command::Copy(_));
     let (doubt, remedy) = if database_url.is_some_and(|url| url.starts_with("postgres")) {
         ("DATABASE_URL is set".into(), "add --provider postgres to use that")
+    } else if !prepares_server && std::env::var("ACTA_URL").is_ok_and(|url| is_server_url(&url)) {
+        ("ACTA_URL names a server".into(), "run the command with that server's settings to use its ledger")
     } else if let Some(project) = default_root.and_then(enclosing_project) {
         (format!("{} has one", project.display()), "run the command there to use that")
     } else {

@@ -29,11 +29,16 @@ fn settings_that_name_two_ledgers_are_refused() {
         let refusal = run_with(&fixture, variables, &format!("jobs add --queue jobs/mail --payload 1{flags}"));
         assert!(refusal.code == Some(2) && refusal.err.contains(cause), "{variables:?} {flags}: {refusal:?}");
     }
+    for line in ["tokens create admin --role operator", "outbox relay --source sqlite:shop.db --until-idle"] {
+        let refusal = run_with(&fixture, &[server], line);
+        assert!(refusal.code == Some(2) && refusal.err.contains("ACTA_URL names a server"), "{line}: {refusal:?}");
+    }
     assert_eq!(std::fs::read_dir(fixture.path()).unwrap().count(), 0);
 
     let same = [("ACTA_URL", "sqlite:data/acta.db"), ("ORCHESTRATOR_ROOT", "./data")];
     assert_eq!(run_with(&fixture, &same, "jobs add --queue jobs/mail --payload 1").code, Some(0));
     // The server's own commands work in a shell that is set up for its clients.
+    assert_eq!(run_with(&fixture, &[server], "migrate").code, Some(0));
     assert_eq!(run_with(&fixture, &[server], "tokens create admin --role operator").code, Some(0));
     assert!(run_with(&fixture, &[server], "run job.json").err.contains("needs the ledger itself"));
 }
