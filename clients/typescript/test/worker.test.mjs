@@ -52,7 +52,7 @@ test("a worker claims only the names that it handles", async () => {
   assert.deepEqual([unfinished, reason], [1, "other-names"]);
   assert.match(warnings.join(), /1 unfinished/);
   const { otherQueues } = await client
-    .worker(queue.name.replace("plain/", ""))
+    .worker(queue.name.replace("plain/", "transactions/"))
     .handle(() => 1)
     .run({ untilIdle: true });
   assert.deepEqual(otherQueues, [queue.name]);
