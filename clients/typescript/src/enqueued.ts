@@ -12,14 +12,19 @@ export interface EnqueueOptions extends CallOptions {
 }
 
 /**
- * For an enqueue in your own transaction, which makes no HTTP request.
+ * For an enqueue in your own transaction, which does not send the job over HTTP.
  *
  * Your connection writes the job, so it commits or rolls back with your rows. If the database is PostgreSQL and holds
  * the ledger, the job goes to `acta.enqueue_many` and the result has its id. The transaction must then be READ
  * COMMITTED. In any other database, or if the client has the option `outbox`, the job goes into the outbox table. The
- * result is then {@link Staged}, and a relay must be running.
+ * result is then {@link Staged}, and a relay moves the job to the ledger.
  *
- * It starts no private server, except to create the ledger in a PostgreSQL database that has neither that nor an outbox.
+ * A client whose `url` is a database needs no separate relay. Without the option `relay`, it starts its private server
+ * and announces a SQLite outbox to it, after which this process and the workers on its machine relay that file. For
+ * another database it refuses the enqueue, unless `relay` is that database's URL or `"elsewhere"`. With a shared server,
+ * run `orchestrator serve --outbox URL` or `orchestrator outbox relay`.
+ *
+ * The private server also starts to create the ledger in a PostgreSQL database that has neither that nor an outbox.
  *
  * - Errors of the driver pass through. Roll back after any error, because a `timeout` does not cancel a statement that
  *   has been sent.

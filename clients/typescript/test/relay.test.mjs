@@ -66,6 +66,23 @@ test("a synchronous transaction at the end of a program reaches a worker that is
   await worker.prints("shipped");
 });
 
+for (const [what, before, end, ended] of [
+  ["exits", "", "process.exit(3);", [3, null]],
+  ["has a private server and exits", "await client.schedules();", "process.exit(3);", [3, null]],
+  ["is killed", "", KILL, [null, "SIGKILL"]],
+]) {
+  test(`a program that ${what} right after a synchronous transaction has announced its file`, async (context) => {
+    const app = await withSqlite(context);
+    const producer = app.produce(`
+      ${before}
+      drizzle(db).transaction((tx) => void queue.enqueue("shipped", { connection: tx }));
+      ${end}`);
+    assert.deepEqual([await producer.ended, producer.stderr], [ended, ""]);
+    await app.isOver();
+    await assertRuns(app, "shipped\n");
+  });
+}
+
 test("an enqueue does not fail while its own transaction locks the ledger", { full }, async (context) => {
   const app = await withSqlite(context, { isInLedger: true });
   const producer = app.produce(`

@@ -28,6 +28,8 @@ export class Announcer {
     if (this.#isDue.get(body)?.() === false) return;
     this.#isDue.set(body, () => false);
     const answered = this.#send(body, path);
+    // After a synchronous transaction, the program may exit before the request is sent.
+    this.channel.tell(body);
     const waited = new Promise<void>((resolve) => void answered.then(startTimer(WAIT_MS, resolve)).then(resolve));
     this.settled = this.settled.then(() => waited);
   }

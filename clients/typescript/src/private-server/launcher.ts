@@ -79,6 +79,11 @@ export class Launched {
     this.#process?.stdin?.destroy();
   }
 
+  /** Writes a line to its standard input at once. */
+  tell(line: string): void {
+    this.#process?.stdin?.write(`${line}\n`);
+  }
+
   kill(): void {
     if (this.#process?.pid !== undefined) this.#process.kill("SIGKILL");
   }

@@ -41,6 +41,7 @@ export class PrivateServer {
   /** That of the client which has used it last. */
   #logger: Logger | undefined;
   readonly #lender: Lender | undefined;
+  #child: Launched | undefined;
   #address: Address | undefined;
   #starting: Promise<StartFailure | undefined> | undefined;
 
@@ -85,6 +86,12 @@ export class PrivateServer {
     return (this.#starting ??= this.#start().finally(() => (this.#starting = undefined)));
   }
 
+  /** The line reaches the child even if this process exits now. The next request reports a failure to start. */
+  tell(line: string): void {
+    this.start().catch(() => undefined);
+    this.#child?.tell(line);
+  }
+
   async #start(): Promise<StartFailure | undefined> {
     if (this.#address) return undefined;
     if (this.#lender) return this.#lender.start();
@@ -99,6 +106,7 @@ export class PrivateServer {
     });
     const options = { env: { ...env, [MARK_VARIABLE]: undefined }, input, ...PrivateServer.#listen(new WeakRef(this)) };
     const child = new Launched(binary, ["private-server"], options);
+    this.#child = child;
     registry.unused.unregister(this);
     registry.unused.register(this, child, this);
     const started = await child.started;

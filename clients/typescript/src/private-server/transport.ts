@@ -47,6 +47,10 @@ export class PrivateTransport implements Channel {
     return this.#server.start();
   }
 
+  tell(line: string): void {
+    this.#server.tell(line);
+  }
+
   redact(text: string): string {
     return this.#current?.transport.redact(text) ?? text;
   }
