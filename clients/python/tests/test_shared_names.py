@@ -3,6 +3,7 @@
 import asyncio
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import pytest
 
@@ -289,3 +290,13 @@ def test_a_branch_that_reports_first_cannot_share_a_name_with_one_that_waits(app
         return await asyncio.gather(branch("a", item.aio.sleep(HOUR, step="nap")), branch("b", report()))
 
     assert app.play(handler).failure.message == CLASH
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 14), reason="`all_tasks` is cheap there")
+def test_a_wide_gather_does_not_list_the_tasks_for_each_return(app, monkeypatch):
+    async def handler(item):
+        await asyncio.gather(*(item.aio.step(f"pay-{number}", int) for number in range(30)))
+
+    monkeypatch.setattr(asyncio, "all_tasks", all_tasks := Mock(wraps=asyncio.all_tasks))
+    assert app.play(handler).state == "succeeded"
+    assert all_tasks.call_count < 10

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import ContextVar
 from itertools import count
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 from weakref import WeakSet, ref
 
 from ..._runtime.threads import Runner, current_runner
@@ -36,9 +37,10 @@ class CallOrder:
         if current_runner() is owner:
             _inherited.set(moment)
             return Return(moment, None)
-        tasks: set[ref[Any]] = set(map(ref, asyncio.all_tasks()))
-        if not self._seen_at.keys() >= tasks:
-            self._seen_at = {task: self._seen_at.get(task, moment) for task in tasks}
+        tasks = _all_tasks()
+        self._seen_at.update(dict.fromkeys(tasks.difference(self._seen_at), moment))
+        if len(self._seen_at) > 2 * len(tasks):
+            self._seen_at = {task: seen_at for task, seen_at in self._seen_at.items() if task() is not None}
         return Return(moment, WeakSet(_chain(owner, caller())))
 
     def is_parallel(self, last: Return, owner: Runner | None, caller: ref[Runner]) -> bool:
@@ -54,6 +56,15 @@ class CallOrder:
                 return True
             strangers = [future for future in strangers if future in (current, caller())]
         return any(self._seen_at.get(ref(future), last.moment + 1) <= last.moment for future in strangers)
+
+
+def _all_tasks() -> set[ref[Any]]:
+    """Do not change it. It may be asyncio's own set for all loops, which `all_tasks` filters slowly before 3.14."""
+    registry = vars(asyncio.tasks).get("_all_tasks" if sys.version_info < (3, 12) else "_scheduled_tasks")
+    # That set lacks an eager task until the task first waits.
+    if sys.version_info >= (3, 14) or registry is None or vars(asyncio.tasks).get("_eager_tasks"):
+        return set(map(ref, asyncio.all_tasks()))
+    return cast("set[ref[Any]]", registry.data)
 
 
 def _chain(owner: Runner | None, caller: Runner | None) -> set[Any]:

@@ -25,9 +25,10 @@ class Racer:
     scope: Scope
     began: float
     is_on_loop: bool
+    # How often the loop had been quiet when it began.
+    quiets: int
     # Set once it is known that this run performs the call.
     id: str | None = None
-    has_seen_quiet: bool = False
 
 
 class Lateness:
@@ -50,11 +51,12 @@ class LateCalls:
         self._open: dict[object, Racer] = {}
         self._has_recent_return = False
         self._countdown = 0
+        self._quiets = 0
         # When the first call began or returned since the loop was last quiet.
         self._busy_since: float | None = None
 
     def open(self, key: object, scope: Scope, began: float) -> None:
-        self._open.setdefault(key, Racer(scope, began, is_on_loop=bool(asyncio._get_running_loop())))
+        self._open.setdefault(key, Racer(scope, began, bool(asyncio._get_running_loop()), self._quiets))
         self._await_quiet()
 
     def note_performed(self, key: object, call_id: str) -> None:
@@ -72,16 +74,22 @@ class LateCalls:
 
     def lateness(self, scope: Scope, history: History) -> Lateness | None:
         """For a call or a wait that begins now."""
-        if not self._open:
+        if not (oldest_first := list(self._open.values())):
             return None
         is_owner = history.is_owner
+        # This spares each branch of a wide `gather` the search.
+        if not is_owner and not self._is_overtaken(oldest_first[0]):
+            return None
         racers = [
             racer
-            for racer in list(self._open.values())
-            if racer.scope is scope
-            and (racer.has_seen_quiet and not self._has_recent_return if racer.is_on_loop else is_owner)
+            for racer in oldest_first
+            if racer.scope is scope and (self._is_overtaken(racer) if racer.is_on_loop else is_owner)
         ]
         return Lateness(racers) if racers else None
+
+    def _is_overtaken(self, racer: Racer) -> bool:
+        """Whether the loop has been quiet since it began, and no return explains what begins now."""
+        return racer.quiets < self._quiets and not self._has_recent_return
 
     def _await_quiet(self) -> None:
         if loop := asyncio._get_running_loop():
@@ -96,5 +104,4 @@ class LateCalls:
             asyncio.get_running_loop().call_soon(self._count_down, countdown, turns - 1)
             return
         self._has_recent_return, self._busy_since = False, None
-        for racer in list(self._open.values()):
-            racer.has_seen_quiet = True
+        self._quiets += 1
