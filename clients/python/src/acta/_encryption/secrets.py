@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Any
 
 from .._model.codec import declared_fields, input_path, parts_of
-from .._model.json import MASK, encode, is_model, is_plain, is_secret, simplify, snapshot
+from .._model.json import MASK, encode, is_model, is_plain, is_secret, require_distinct_keys_in, simplify, snapshot
 
 
 def reveal(value: Any, bytes_mode: Any = "base64") -> Any:
@@ -24,6 +24,7 @@ def reveal(value: Any, bytes_mode: Any = "base64") -> Any:
     if isinstance(value, set | frozenset):
         return sorted(reveal(list(value), bytes_mode), key=encode)
     if is_model(type(value)):
+        require_distinct_keys_in(value)
         dumped, kept = (value.model_dump(mode=mode, by_alias=True, warnings=False) for mode in ("json", "python"))
         return reveal(_unmask(dumped, kept), value.model_config.get("ser_json_bytes", "utf8"))
     return reveal(simplify(value))

@@ -2,6 +2,8 @@
 
 import dataclasses
 import json
+import re
+from contextlib import suppress
 from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -14,6 +16,9 @@ UNENCODABLE = (TypeError, ValueError, RecursionError)
 
 MASK = "*" * 10
 MAX_VALUE_BYTES = 1 << 20
+
+# A key that may have been a number, a boolean or None, as `json` or pydantic writes it.
+_CONVERTED_KEY = re.compile(r'"(?:[-0-9][0-9.e+-]*|true|false|null|None)":')
 
 
 def is_model(value: object) -> bool:
@@ -34,9 +39,32 @@ def model_fields(model: Any) -> dict[str, Any]:
 def _dump_model(model: Any) -> Any:
     """The reader's type is unknown, so the model's own form applies. A masked secret would pass for the real one."""
     dumped = model.model_dump(mode="json", by_alias=True)
-    if MASK in repr(dumped) and _has_secret(model.model_dump()):
+    if MASK in (shown := repr(dumped)) and _has_secret(model.model_dump()):
         raise ValueError(f"a {type(model).__name__} holds a secret, which would be stored as {MASK}; convert it first")
+    if _CONVERTED_KEY.search(shown.replace("'", '"')):  # Most models are spared the second dump.
+        require_distinct_keys_in(model)
     return dumped
+
+
+def require_distinct_keys_in(model: Any) -> None:
+    """`model_dump` drops one of two keys that are the same in JSON, but the model's text has both."""
+    text = ""
+    with suppress(ValueError):  # A lone surrogate.
+        text = model.model_dump_json(warnings=False)
+    _require_distinct_keys(text)
+
+
+def _require_distinct_keys(text: str) -> None:
+    keys = _CONVERTED_KEY.findall(text)
+    if keys and len(set(keys)) < len(keys):  # Most values have no such key twice, and are spared the parsing.
+        json.loads(text, object_pairs_hook=_dict_of)
+
+
+def _dict_of(pairs: list[tuple[Any, Any]]) -> dict[Any, Any]:
+    """The error does not name the key, which may be confidential."""
+    if len(result := dict(pairs)) < len(pairs):
+        raise ValueError('a dict has two keys that are the same in JSON, such as 1 and "1"; convert it first')
+    return result
 
 
 def _has_secret(value: Any) -> bool:
@@ -73,7 +101,8 @@ def _with_plain_keys(value: Any) -> Any:
     if is_plain(value):
         return value
     if isinstance(value, dict):
-        return {key if is_plain(key) else simplify(key): _with_plain_keys(inner) for key, inner in value.items()}
+        keys = (key if is_plain(key) else simplify(key) for key in value)
+        return _dict_of(list(zip(keys, map(_with_plain_keys, value.values()), strict=True)))
     if isinstance(value, list | tuple):
         return [_with_plain_keys(inner) for inner in value]
     return _with_plain_keys(simplify(value))
@@ -87,7 +116,9 @@ def encode(value: Any) -> bytes:
         text = _ENCODER.encode(value)
     except TypeError:  # The encoder does not apply `default` to keys.
         text = None
-    return (text or _ENCODER.encode(_with_plain_keys(value))).encode(errors="backslashreplace")
+    text = text or _ENCODER.encode(_with_plain_keys(value))
+    _require_distinct_keys(text)
+    return text.encode(errors="backslashreplace")
 
 
 def snapshot(value: Any) -> Any:

@@ -12,7 +12,6 @@ from typing_extensions import Unpack
 from .._items.new_items import encode_items
 from .._items.options import ItemOptions, NewItem, check_options
 from .._items.typed import accepted
-from .._model.json import snapshot
 from .._worker.facts import invalid_payload
 from .._worker.signature import read_signature
 from ._framework import base
@@ -82,11 +81,17 @@ def to_item(result: Any, defaults: ItemOptions) -> NewItem:
 def _refuse_changed_keys(result: Any) -> None:
     """Django has converted the arguments to JSON's types, except for the keys of dicts."""
     for name, value in [*enumerate(result.args, 1), *result.kwargs.items()]:
-        if snapshot(value) != value:
+        if _has_changed_keys(value):
             raise ValueError(
                 f"{result.task.module_path}: argument {name!r} has a dict with a key that is not a string, and would "
                 "arrive as one; convert the keys with str(), or pass a list of pairs"
             )
+
+
+def _has_changed_keys(value: Any) -> bool:
+    if isinstance(value, dict):
+        return not all(isinstance(key, str) for key in value) or any(map(_has_changed_keys, value.values()))
+    return isinstance(value, list) and any(map(_has_changed_keys, value))
 
 
 def arguments_bind(result: Any) -> bool:
