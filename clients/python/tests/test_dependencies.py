@@ -34,7 +34,7 @@ def test_after_takes_ids_and_handles(client, queue, wrap):
 
 
 def test_an_item_reads_dependencies_in_other_queues(client, queue):
-    other = client.queue(queue.name.replace("transactions/", "plain/"))
+    other = client.queue(queue.name.replace("transactions/", "plain/other-"))
     source = other.enqueue({"n": 1}, key="source")
     queue.enqueue(after=source)
     assert work(queue) == []

@@ -131,10 +131,11 @@ CALLS = {"cancel": (), "signal": ("paid",), "result": (0,)}
 def test_an_id_of_another_queue_is_refused(client, queue, plain, call):
     job = plain.enqueue()
     message = f"transactions/.* is in {plain.name}"
-    # The bare name is that of a transaction queue.
-    for other in (queue, queue.name, plain.name.removeprefix("plain/")):
+    for other in (queue, queue.name, plain.name.replace("plain/", "transactions/")):
         with pytest.raises(acta.ApiError, match=message):
             getattr(client, call)(job.id, *CALLS[call], queue=other)
+    with pytest.raises(acta.ApiError, match=f"means transactions/.* did you mean {plain.name}"):
+        getattr(client, call)(job.id, *CALLS[call], queue=plain.name.removeprefix("plain/"))
     with pytest.raises(acta.ApiError, match=message):
         asyncio.run(getattr(acta.AsyncClient(), call)(job.id, *CALLS[call], queue=queue))
     worker = acta.Worker(plain)

@@ -120,7 +120,7 @@ def test_a_created_queue_without_jobs_is_empty_and_no_warning(
 
 def test_an_existing_queue_is_not_taken_for_a_mistake(drain, client, queue, name, warnings):
     client.queue(f"jobs/{name}").enqueue()
-    queue.enqueue()
+    client.queue(queue.name).enqueue()
     assert (drain(queue)().other_queues, warnings()) == ((), [])
 
 
@@ -128,7 +128,7 @@ def test_a_run_on_the_wrong_kind_names_the_others(drain, client, queue, name, wa
     others = (f"jobs/{name}", f"plain/{name}")
     for other in others:
         client.queue(other).enqueue()
-    remainder = drain(queue)()
+    remainder = drain(client.queue(queue.name))()
     hint = f"did you mean jobs/{name} or plain/{name}?"
     assert warnings() == [f"transactions/{name} does not exist; {hint}"]
     assert (remainder.reason, remainder.other_queues) == ("no-such-queue", others)

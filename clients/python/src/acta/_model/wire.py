@@ -154,19 +154,29 @@ def split_queue(queue: str) -> tuple[str, str]:
     return _KIND_OF_PREFIX[prefix], name
 
 
-class _BarePath(str):
-    """The path of a queue that the user has named without its kind."""
+class _Bare(str):
+    """The full name or the path of a queue that the user has named without its kind. Stored, it is plain text."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return str, (str(self),)
+
+
+def qualify(queue: str) -> str:
+    """A queue's full name, from which `queue_path` can still tell whether it was bare."""
+    kind, name = split_queue(queue)
+    is_bare = isinstance(queue, _Bare) or (name == queue and is_name(name))
+    return (_Bare if is_bare else str)(f"{kind}/{name}")
 
 
 def queue_path(queue: str) -> str:
     kind, name = split_queue(queue)
     path = f"/queues/{kind}/{segment('queue name', name)}"
-    return _BarePath(path) if name == queue and is_name(name) else path
+    return _Bare(path) if isinstance(qualify(queue), _Bare) else path
 
 
 def bare_names(*paths: str) -> dict[str, str]:
     """For results of `queue_path`. With this header, the server refuses a name that may mean another kind of queue."""
-    names = [path.rpartition("/")[2] for path in paths if isinstance(path, _BarePath)]
+    names = [path.rpartition("/")[2] for path in paths if isinstance(path, _Bare)]
     return {"Acta-Bare-Names": ",".join(names)} if names else {}
 
 

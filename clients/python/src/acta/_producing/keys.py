@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from .._encryption.cipher import Cipher
 from .._model.errors import ApiError
 from .._model.request import Operation, Request
-from .._model.wire import Duration, bare_names, fields, job_path, queue_path, seconds, split_queue
+from .._model.wire import Duration, bare_names, fields, job_path, qualify, queue_path, seconds
 from .._runtime.clock import monotonic
 from . import operations
 from .following import Follower, within_wait
@@ -36,8 +36,7 @@ class Target:
 
     def lookup(self) -> Request:
         queue = self._given_queue()
-        qualified = None if queue is None else "/".join(split_queue(queue))
-        selection = fields({"key": self.text, "queue": qualified, "name": self.name})
+        selection = fields({"key": self.text, "queue": queue, "name": self.name})
         return Request("GET", "/lookup", params=selection, headers=bare_names(queue_path(queue)) if queue else {})
 
     def headers(self) -> dict[str, str]:
@@ -51,7 +50,7 @@ class Target:
         queue = self.queue._given_name if isinstance(self.queue, BaseQueue) else self.queue
         if not isinstance(queue, str | None):
             raise TypeError(f"queue must be a queue's name or client.queue(...), not {queue!r}")
-        return queue
+        return None if queue is None else qualify(queue)
 
 
 def _on_job(

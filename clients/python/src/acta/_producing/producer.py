@@ -10,7 +10,7 @@ from .._items.options import NewItem
 from .._model.job import Added, Staged
 from .._model.remainder import Remainder
 from .._model.request import Operation, Request
-from .._model.wire import queue_path, split_queue
+from .._model.wire import qualify, queue_path
 from .._runtime.process import PerProcess
 from .._runtime.threads import file_threads
 from .._transaction.connection import stage, stage_async
@@ -22,9 +22,9 @@ from .announcements import announce
 
 class BaseQueue:
     def __init__(self, http: Http, name: str, staging: Staging, middleware: Chain) -> None:
-        kind, rest = split_queue(name)
-        self.name = f"{kind}/{rest}"
-        self._given_name = name
+        # Unlike `name`, it tells whether the user has left out the kind.
+        self._given_name = qualify(name)
+        self.name = str(self._given_name)
         self._http = http
         self._staging = staging
         self._middleware = middleware

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from itertools import islice
-from typing import Any
+from typing import Any, cast
 
 from ..._attachments.upload import upload_inputs
 from ..._hooks.tracing import trace_headers
@@ -14,7 +14,7 @@ from ..._items.options import NewItem
 from ..._items.typed import as_typed
 from ..._model.errors import ActaError, ApiError, Cancelled, LeaseLost
 from ..._model.request import LONG_PATIENCE
-from ..._model.wire import bare_names, job_path, queue_path, split_queue
+from ..._model.wire import bare_names, job_path, qualify, queue_path
 from ..._model.workflow import Spawned
 from ..._producing.producer import BaseQueue
 from ..attempt import Attempt
@@ -86,9 +86,9 @@ class Spawn(StepCall):
             if len(children) > _MAX_SPAWNED:
                 raise ValueError(f"a spawn takes at most {_MAX_SPAWNED} items; spawn them in several steps")
             usual = _usual_queue(attempt, queue)
-            queues = [str(item.get(TASK_QUEUE, usual)) if queue is None else usual for item in given]
+            queues = [cast(str, item.get(TASK_QUEUE, usual)) if queue is None else usual for item in given]
             spawn = _Spawn(attempt, self._step, children, queues, self._detached)
-            spawn.add(list(dict.fromkeys(spawn.queues)) or [_qualified(usual)])
+            spawn.add(list(dict.fromkeys(map(str, queues or [usual]))))
         except (Cancelled, LeaseLost):
             raise
         except Exception as error:
@@ -105,13 +105,9 @@ def _usual_queue(attempt: Attempt, queue: str | BaseQueue | None) -> str:
     if queue is None:
         return attempt.queue.removesuffix(FAILURE_SUFFIX) if "failure" in attempt.raw else attempt.queue
     if isinstance(queue, str):
-        return queue
+        return qualify(queue)
     attempt.cipher.require_key_of(queue._cipher, "the children's queue")
     return queue._given_name
-
-
-def _qualified(queue: str) -> str:
-    return "/".join(split_queue(queue))
 
 
 class _Spawn:
@@ -121,7 +117,7 @@ class _Spawn:
         self._step = step
         self._children = children
         # The queue of each child.
-        self.queues = list(map(_qualified, queues))
+        self._queues = list(map(str, queues))
         # Each part has all of them, so that a refusal leaves no child behind.
         self._bare_names = bare_names(*map(queue_path, dict.fromkeys(queues)))
         self._detached = detached
@@ -130,7 +126,7 @@ class _Spawn:
     def add(self, queues: list[str]) -> None:
         """Send inside the enqueue hooks of all these queues, so that a hook that refuses leaves no child behind."""
         queue, *others = queues
-        indexes = [index for index, own in enumerate(self.queues) if own == queue]
+        indexes = [index for index, own in enumerate(self._queues) if own == queue]
 
         def send(children: list[NewItem]) -> Spawned:
             for index, child in zip(indexes, children, strict=True):
@@ -145,9 +141,9 @@ class _Spawn:
 
     def _send(self, last_queue: str) -> None:
         batch = encode_items(self._children)
-        is_divided = len(set(self.queues)) > 1
+        is_divided = len(set(self._queues)) > 1
         if is_divided:
-            self._parts = spawn_parts.divide(self._step, self.queues, batch)
+            self._parts = spawn_parts.divide(self._step, self._queues, batch)
         else:
             self._parts = [Part(last_queue, list(range(len(batch))), self._step)]
         self._refuse_changed_items()
