@@ -180,6 +180,8 @@ test("a synchronous SQLite transaction holds its job, and an error rolls it back
     assert.deepEqual(counts(), [1, 1]);
     assert.throws(() => order(define(z.number()), 1, () => assert.fail("roll back")), /roll back/);
     assert.throws(() => order(define(z.number()), "one"), ValidationError);
+    const keyless = defineJob({ name: "ship", queue: "orders", defaults: { whileLive: true } });
+    assert.throws(() => order(keyless, 1), /whileLive needs a dedupKey, or a key and unique/);
     assert.throws(() => order(define(z.number().refine(async () => false)), 1), /asynchronous validator/);
     await new Promise(setImmediate);
     assert.deepEqual(counts(), [1, 1]);
