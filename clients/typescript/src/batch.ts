@@ -8,6 +8,7 @@ import { decode } from "./json.js";
 import { inheritedMetadata } from "./metadata.js";
 import { qualify } from "./names.js";
 import { isThenable, validate } from "./schema.js";
+import { impliesTyped } from "./typed.js";
 
 /** Where jobs go. */
 export interface Target {
@@ -58,7 +59,7 @@ export function prepare(
     const prefix = single ? "" : `${position}.`;
     refuseUnknown(item, definition ? ITEM : NAMED_ITEM, position);
     const checked = checkItem(queue, prefix, item, definition?.name ?? item.name, definition?.defaults, inherited);
-    checked.isAccepted = definition?.schema !== undefined;
+    checked.impliesTyped = impliesTyped(definition, checked.fields);
     items.push(checked);
     const verdict = validateStored(cipher, definition, `${prefix}payload`, checked.payload);
     if (isThenable(verdict)) validations.push(handled(Promise.resolve(verdict)));

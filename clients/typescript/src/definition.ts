@@ -20,7 +20,11 @@ export interface JobSpecification<Input, Payload> {
    * waits an hour for a newer worker, except under the test kit.
    */
   schema?: Schema<Input, Payload> | undefined;
-  /** Options for every job of this definition. Those of a call take precedence. */
+  /**
+   * Options for every job of this definition. Those of a call take precedence.
+   *
+   * With `maxAttempts: 1` or `retryable: false`, the handler's failure is also final for a job that was added by name.
+   */
   defaults?: JobDefaults | undefined;
 }
 

@@ -5,6 +5,7 @@ import { refuseUnknown, ValidationError } from "./errors.js";
 import { type CheckedItem, checkItem } from "./items.js";
 import { decode } from "./json.js";
 import { around, type Enqueue, type Hook } from "./middleware.js";
+import { impliesTyped } from "./typed.js";
 
 type Write<Result> = (items: CheckedItem[]) => Promise<Result>;
 
@@ -85,7 +86,7 @@ function recheck({ queue, items }: Enqueue, batch: Batch): CheckedItem[] {
     const position = `the middleware's items[${index}]`;
     refuseUnknown(item, NAMED_ITEM, position);
     const checked = checkItem(queue, `${position}.`, item, item.name);
-    checked.isAccepted = batch.items[index]?.isAccepted;
+    checked.impliesTyped = impliesTyped(batch.target.definition, checked.fields);
     return checked;
   });
 }

@@ -33,7 +33,8 @@ export interface RunOptions {
   cost?: number | undefined;
   /**
    * Whether your own type has accepted the payload, so that a worker whose schema refuses it leaves it for a newer one.
-   * A definition's `schema` implies it.
+   * A definition's `schema` implies it. So does allowing retries that the definition forbids, because its handler retries
+   * only a typed job.
    */
   typed?: boolean | undefined;
 }
@@ -96,8 +97,8 @@ export interface CheckedItem {
   fields: Fields;
   /** The inputs, if there are any. Uploading them puts their ids into `fields`. */
   files?: Source[] | undefined;
-  /** Whether its definition's schema has accepted the payload. */
-  isAccepted?: boolean | undefined;
+  /** Whether its definition makes it `typed`, unless the caller has set that option. */
+  impliesTyped?: boolean | undefined;
   /** Its queue's name as the user gave it. Calls that spell it differently may share a request. */
   givenQueue?: string | undefined;
 }
@@ -238,8 +239,8 @@ export function hasRelativeTime({ fields }: CheckedItem): boolean {
 }
 
 /** Whether it is typed without the caller having said so. */
-export function hasMark({ isAccepted = false, fields }: CheckedItem): boolean {
-  return isAccepted && fields.typed === undefined;
+export function hasMark({ impliesTyped = false, fields }: CheckedItem): boolean {
+  return impliesTyped && fields.typed === undefined;
 }
 
 /** The fields with their times as text. Only HTTP takes durations for times; the others need `nowMs`. */

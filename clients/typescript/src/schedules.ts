@@ -9,7 +9,7 @@ import { checkOptions, RUN_OPTIONS, type RunOptions } from "./items.js";
 import { encode, withMember } from "./json.js";
 import { mergeMetadata } from "./metadata.js";
 import { bareNamesHeader, checkName, qualify } from "./names.js";
-import { sendMarked } from "./typed.js";
+import { impliesTyped, sendMarked } from "./typed.js";
 import type { Wire } from "./wire.js";
 
 export interface ScheduleOptions extends RunOptions, CallOptions {
@@ -106,7 +106,7 @@ export function declareSchedule(
   const validated = handled(Promise.resolve(validateStored(cipher, definition, "payload", payload)));
   const store: Declaration["store"] = async (send) => {
     await validated;
-    const reply = await sendMarked(definition?.schema !== undefined && typed === undefined, (withMark) =>
+    const reply = await sendMarked(impliesTyped(definition, run) && typed === undefined, (withMark) =>
       send({ method: "PUT", path, body: format(withMark), headers: bareNamesHeader(givenQueue) }),
     ).catch(explainOlderServer("this schedule"));
     return toSchedule(reply.body);

@@ -193,7 +193,7 @@ export function newEntry({ queue, items }: Pick<Enqueue, "queue" | "items">, url
   return {
     name,
     queue,
-    items: formatItems(items, false),
+    items: formatItems(items, true),
     database: url ?? null,
     transaction: null,
     table: null,

@@ -50,6 +50,7 @@ export class Attempt {
   readonly #delaysMs = { frozen: 0, blocked: 0, waited: 0 };
   #waitedAtMs = -Infinity;
   #hasLapsed = false;
+  #hasChangedPlan = false;
   readonly #timeoutMs: number;
   #stopReason: ActaError | undefined;
   #thrown = false;
@@ -173,6 +174,16 @@ export class Attempt {
     return performance.now() + this.#clockOffsetMs;
   }
 
+  /** For a handler that allows no retry. A job that was added by name has its queue's attempts. */
+  forbidRetry(): void {
+    const { raw, plan } = this;
+    if (raw.maxAttempts <= 1 || plan.typed || plan.once) return;
+    plan.once = true;
+    // Child processes and the standby thread get the plan from there.
+    raw.plan = plan;
+    this.#hasChangedPlan = true;
+  }
+
   begin(): void {
     if (this.stage === "claimed") this.stage = "running";
   }
@@ -204,7 +215,7 @@ export class Attempt {
       leaseLapsed: this.#hasLapsed,
     };
     const special = [...Object.entries(ending), ...Object.entries(seen)].filter(([, value]) => value);
-    if (special.length === 0) return undefined;
+    if (special.length === 0 && !this.#hasChangedPlan) return undefined;
     return { ...Object.fromEntries(special), plan: this.raw.plan, endedAt: formatMoment(0, this.nowMs()) };
   }
 

@@ -8,6 +8,7 @@ import type { Hooks } from "../middleware.js";
 import { checkName } from "../names.js";
 import type { Schema } from "../schema.js";
 import type { Duration } from "../time.js";
+import { allowsNoRetry } from "../typed.js";
 
 /**
  * Returns the job's output. A `BusinessError` is a business failure, and any other error a system failure.
@@ -53,6 +54,8 @@ export interface Route {
   handler: (...parameters: never[]) => unknown;
   hooks: Hooks;
   schema?: Schema | undefined;
+  /** Whether its definition allows no retry. */
+  once?: boolean;
   batch?: { name: string; size: number; waitMs: number };
 }
 
@@ -85,6 +88,7 @@ export class Handlers {
     const handler = isForAll ? subject : given;
     if (typeof handler !== "function") throw new ValidationError("a handler must be a function");
     const route: Route = { handler: handler as Route["handler"], hooks: this.hooks, schema: definition?.schema };
+    if (definition && !kind.onFailure) route.once = allowsNoRetry(definition.defaults);
     if (kind.batch && name) route.batch = { name, ...kind.batch };
 
     const queues = this.#queuesOf(definition);

@@ -91,6 +91,7 @@ export class QueueWorker {
 
   /** Takes charge of claimed jobs. */
   receive(attempts: readonly Attempt[]): void {
+    for (const attempt of attempts) if (this.routeOf(attempt).once) attempt.forbidRetry();
     this.#expectsWholeBatches = attempts.length > 0 && attempts.every(({ plan }) => !plan.alone && !plan.batchDivisor);
     this.leases.hold(attempts);
   }
