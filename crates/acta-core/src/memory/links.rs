@@ -16,12 +16,13 @@ struct Summary {
     state: State,
     has_key: bool,
     ended: Option<EndedWaiter>,
+    /// For a cancelled job, this counts only while none of its dependencies has failed.
     failure: Option<OpenFailure>,
     peer: Peer,
 }
 
 impl Summary {
-    fn of(Job { row, identity, standing: job_state, .. }: &Job, queue: &Queue) -> Self {
+    fn of(Job { row, identity, standing: job_state, detail, .. }: &Job, queue: &Queue) -> Self {
         let ended = job_state.prune_at.zip(job_state.finished_at).map(|(prune_at, finished_at)| EndedWaiter {
             prune_at,
             finished_at,
@@ -29,7 +30,8 @@ impl Summary {
             queue_retention: queue.settings.retention,
         });
         let peer = Peer { parent: identity.awaiting_parent().cloned() };
-        let is_open = job_state.state == State::Failed && identity.handled(job_state).is_none();
+        let is_open = (job_state.state == State::Failed && identity.handled(job_state).is_none())
+            || (job_state.state == State::Cancelled && detail.is_cancelled_by_dependency());
         let failure =
             is_open.then(|| OpenFailure { name: identity.name.clone(), queue_retention: queue.settings.retention });
         Self { row: *row, state: job_state.state, has_key: job_state.reserves_key(), ended, failure, peer }
@@ -189,6 +191,10 @@ impl MemoryQueue {
         ids.into_iter().filter_map(|id| self.summary(&id).map(|job| (id, job))).collect()
     }
 
+    fn has_failed_dependency(&mut self, id: &JobId) -> bool {
+        self.related(id, |edges| &edges.dependencies).iter().any(|id| self.status(id).is_failure())
+    }
+
     /// The jobs that the one in `row` waits for.
     fn awaited(&mut self, row: u64) -> Result<Vec<JobId>> {
         Ok([&self.children(row)?[..], &self.at(row)?.identity.attributes().after].concat())
@@ -289,7 +295,8 @@ impl Links for MemoryQueue {
                         waiters.chain(self.dependencies(&id).into_iter().map(|linked| (linked, true)))
                     {
                         if matches!(job.state, State::Failed | State::Cancelled) {
-                            failures.extend(job.failure.filter(|_| id != own).map(|failure| (row, failure)));
+                            let counts = id != own && (job.state == State::Failed || !self.has_failed_dependency(&id));
+                            failures.extend(job.failure.filter(|_| counts).map(|failure| (row, failure)));
                             reached.insert((id, is_dependency));
                         }
                     }

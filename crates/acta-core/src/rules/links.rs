@@ -43,7 +43,7 @@ pub struct EndedWaiter {
     pub queue_retention: Option<Span>,
 }
 
-/// A job that has failed and is not marked as handled.
+/// A job that has failed and is not marked as handled, or that stayed cancelled when its failed dependency was restarted.
 #[derive(Clone, Debug)]
 pub struct OpenFailure {
     /// The name of its definition.

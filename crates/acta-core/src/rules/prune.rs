@@ -62,7 +62,7 @@ impl<R: Rows> Rules<'_, R> {
             for (row, job_state) in due {
                 let identity = self.rows.outline(row)?;
                 let mut prune_at = self.current_end(&job_state, &identity)?.max(needed.get(&row).copied());
-                if self.guides_next_successor(&job_state, &identity)? || self.stays_open(&job_state, &identity)? {
+                if self.guides_next_successor(&job_state, &identity)? || self.stays_open(row, &job_state, &identity)? {
                     prune_at = prune_at.max(job_state.finished_at.map(|ended| self.recheck_at(ended)));
                 }
                 if prune_at > Some(self.now) {
@@ -79,8 +79,16 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Whether this is an open failure for which the user has set no retention.
-    fn stays_open(&mut self, job_state: &JobState, identity: &Identity) -> Result<bool> {
-        if job_state.state != State::Failed || identity.handled(job_state).is_some() {
+    fn stays_open(&mut self, row: u64, job_state: &JobState, identity: &Identity) -> Result<bool> {
+        let is_open = match job_state.state {
+            State::Failed => identity.handled(job_state).is_none(),
+            State::Cancelled if !identity.attributes().after.is_empty() => {
+                let failed = self.rows.links().map(|links| links.failed_dependency(row)).transpose()?.flatten();
+                failed.is_none() && self.rows.detail(row)?.is_cancelled_by_dependency()
+            }
+            _ => false,
+        };
+        if !is_open {
             return Ok(false);
         }
         let queue_retention = self.rows.queue().settings.retention.or(self.policy()?.retention);

@@ -205,6 +205,7 @@ macro_rules! conformance {
                 a_request_leaves_a_key_for_a_day,
                 an_open_failure_stays_unless_a_retention_is_set,
                 a_workflow_stays_with_its_open_failure,
+                a_job_that_stayed_cancelled_at_a_restart_is_kept,
             ],
             bounding: [
                 a_claim_stops_at_its_byte_budget,

@@ -175,3 +175,19 @@ pub async fn a_workflow_stays_with_its_open_failure(fixture: Fixture) {
     handle(&fixture, "other", &failed).await;
     assert_eq!(prune_all(1).await + prune_all(1).await, 5);
 }
+
+/// Its alert must not end by itself. The jobs after it stay too, until it is cancelled for good.
+pub async fn a_job_that_stayed_cancelled_at_a_restart_is_kept(fixture: Fixture) {
+    let [failed] = fixture.link("q", [plain()]).await;
+    let [next] = fixture.link("q", [after(&[&failed])]).await;
+    let [last] = fixture.link("q", [after(&[&next])]).await;
+    fixture.run("q", &failed, rejected()).await;
+    assert_eq!(fixture.settled([&next, &last]).await, [State::Cancelled; 2]);
+    fixture.act("q", &failed, Action::Restart).await.unwrap();
+    fixture.run("q", &failed, Outcome::Succeeded(None)).await;
+    for days in [31, 1, 400] {
+        assert_eq!(pruned_after(&fixture, days * DAY).await, 0);
+    }
+    fixture.act("q", &next, Action::Cancel { force: false }).await.unwrap();
+    assert_eq!(pruned_after(&fixture, 31 * DAY).await + pruned_after(&fixture, DAY).await, 3);
+}

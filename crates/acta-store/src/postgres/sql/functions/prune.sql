@@ -92,8 +92,14 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._stays_open(of_job bigint) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN (SELECT s.state = {FAILED}
-                   AND (SELECT d.handled_in FROM acta.details d WHERE d.job = s.job) IS NULL
+    RETURN (SELECT CASE s.state
+                       WHEN {FAILED} THEN (SELECT d.handled_in FROM acta.details d WHERE d.job = s.job) IS NULL
+                       WHEN {CANCELLED} THEN
+                           (SELECT acta._attributes(d.exception) ->> 'code' FROM acta.details d WHERE d.job = s.job)
+                               = 'dependency-failed'
+                           AND (SELECT true FROM acta.links l
+                                WHERE l.job = s.job AND NOT l.is_child AND l.status > {SUCCEEDED} LIMIT 1) IS NULL
+                   END
                    AND (SELECT n.retention_ms FROM acta.namespaces n WHERE n.ns = s.ns) IS NULL
                    AND (SELECT n.retention_ms FROM acta.names n WHERE n.number = s.name) IS NULL
             FROM acta.standing s WHERE s.job = of_job) IS TRUE;
@@ -220,8 +226,8 @@ BEGIN
             due.until := greatest(due.until,
                                   CASE WHEN has_links THEN acta._needed_until(due.job, due.finished_at, now_ms) END,
                                   CASE WHEN (due.fence = 0 AND due.has_key AND acta._guides_next_successor(due.job))
-                                         OR (due.state = {FAILED} AND space.retention_ms IS NULL
-                                             AND acta._stays_open(due.job))
+                                         OR ((due.state = {FAILED} OR (has_links AND due.state = {CANCELLED}))
+                                             AND space.retention_ms IS NULL AND acta._stays_open(due.job))
                                          OR (has_links AND acta._is_linked_to_open_failure(due.job))
                                        THEN acta._recheck_at(due.finished_at, now_ms) END);
         END IF;

@@ -137,8 +137,14 @@ WITH RECURSIVE linked (needed, job, hops, is_dependency) AS (
     WHERE l.is_child = 0 AND l.status > 6 AND l.status < 9 AND w.hops < ?2)
 SELECT DISTINCT w.needed, (SELECT name FROM acta_names WHERE number = s.name),
        (SELECT settings ->> 'retention' FROM acta_namespaces WHERE ns = s.ns)
-FROM linked w CROSS JOIN acta_standing s ON s.job = w.job
-WHERE w.job <> w.needed AND s.state = 7 AND (SELECT handled_in FROM acta_details d WHERE d.job = s.job) IS NULL
+FROM linked w CROSS JOIN acta_standing s ON s.job = w.job LEFT JOIN acta_details d ON d.job = s.job
+WHERE w.job <> w.needed
+  AND CASE s.state
+          WHEN 7 THEN d.handled_in IS NULL
+          WHEN 8 THEN d.exception ->> 'code' = 'dependency-failed'
+                      AND NOT EXISTS (SELECT 1 FROM acta_links l INDEXED BY acta_links_failed
+                                      WHERE l.job = s.job AND l.is_child = 0 AND l.status > 6)
+      END
 
 -- name: awaited_jobs
 SELECT l.position, l.source_id, l.status, l.source,
