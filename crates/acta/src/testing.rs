@@ -233,8 +233,9 @@ fn claim_of(served: &Served) -> Claim {
 }
 
 /// Runs a handler and settles its jobs.
-async fn run_call(served: &Served, call: Call) -> Result<Vec<(JobId, Outcome)>> {
+async fn run_call(served: &Served, mut call: Call) -> Result<Vec<(JobId, Outcome)>> {
     let Some(handler) = served.handler_of(&call.jobs[0]) else { unreachable!("only handled jobs are claimed") };
+    handler.restrict(&mut call.jobs);
     let jobs = call.jobs.iter().map(|job| (job.clone(), Arc::default())).collect();
     let result = tokio::spawn(handler.call(served.queue.clone(), jobs, call.timeout())).await.map_err(panicked);
     let (claims, mut ran) = (served.queue.ledger.queue_at(&served.queue.namespace).claims(), Vec::new());

@@ -37,7 +37,7 @@ pub struct Plan {
     /// Do not run the job, but fail it with this. Its work is done, and its result could not be stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Box<Exception>>,
-    /// The job is not retryable.
+    /// The job is not retryable. Set it yourself if your handler allows one attempt, and the job has more and is not `typed`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub once: bool,
     /// The length of the attempt's timeout.

@@ -74,6 +74,16 @@ impl Handler {
         if let Run::Batch(batching, _) = self.run { Some(batching) } else { None }
     }
 
+    /// Keeps jobs from being retried if the definition forbids that. One that was added by name before the definition
+    /// was registered has its queue's attempts.
+    pub(crate) fn restrict(&self, jobs: &mut [acta_core::Job]) {
+        if self.definition.max_attempts == Some(1) || self.definition.retryable == Some(false) {
+            for job in jobs.iter_mut().filter(|job| job.standing.max_attempts > 1 && !job.identity.attributes().typed) {
+                job.standing.retryable = false;
+            }
+        }
+    }
+
     /// Creates the future that runs claimed jobs for at most `timeout`. Only a batch handler gets more than one.
     pub(crate) fn call(
         &self,

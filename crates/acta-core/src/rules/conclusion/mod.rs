@@ -36,7 +36,10 @@ pub fn conclude(reported: Outcome, facts: &RunFacts) -> Outcome {
     };
     let step = failure.step.clone().or_else(|| facts.step.as_deref().map(|id| CallId::parse(id).title()));
     let failure = Failure { step, is_final: failure.is_final || facts.is_final, ..failure };
-    let Some(reason) = reason_to_spare(&failure, facts) else { return Outcome::Failed(ended_if_saved(failure, facts)) };
+    let Some(reason) = reason_to_spare(&failure, facts) else {
+        let failure = ended_if_saved(failure, facts);
+        return Outcome::Failed(Failure { is_final: failure.is_final || facts.plan.once, ..failure });
+    };
     let (interruption, delay) = match reason {
         EndReason::ShutDown => {
             let interruption = Interruption { step: failure.step, ..Interruption::new(reason, SHUT_DOWN) };

@@ -30,9 +30,10 @@ impl WorkerLoop {
         self.registrations.iter().for_each(|registration| registration.set_running(running));
     }
 
-    fn start_call(&mut self, call: Call) {
+    fn start_call(&mut self, mut call: Call) {
         let (served, timeout, count) = (&self.queues[call.queue], call.timeout(), call.jobs.len());
         let Some(handler) = served.handler_of(&call.jobs[0]) else { unreachable!("only handled jobs wait") };
+        handler.restrict(&mut call.jobs);
         let tickets = call.jobs.iter().map(|job| (Ticket::of(job), Plan::of(job))).collect();
         let with_signal = |job| {
             let signal = Arc::clone(self.stop_signal.entry(Ticket::of(&job)).or_default());
