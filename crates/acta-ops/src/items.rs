@@ -160,16 +160,14 @@ impl NewItem {
         }
     }
 
-    /// A warning if one of the item's options has no effect.
-    pub fn warning(&self) -> Option<&'static str> {
-        (self.while_live == Some(true) && self.dedup_key.is_none() && self.unique != Some(true))
-            .then_some("ignored whileLive: it needs a deduplication key; set dedupKey, or a key and unique")
-    }
-
     pub fn into_job(self, now: Timestamp) -> Result<JobSpec> {
         let key = label("key", self.key.as_deref())?;
         let dedup_key = match (label("dedupKey", self.dedup_key.as_deref())?, self.unique) {
             (None, Some(true)) => Some(key.clone().ok_or_else(|| Error::invalid("unique", "true", "needs a key"))?),
+            (None, _) if self.while_live == Some(true) => {
+                let why = "needs a deduplication key; set dedupKey, or a key and unique";
+                return Err(Error::invalid("whileLive", "true", why));
+            }
             (dedup_key, _) => dedup_key,
         };
         let time = |what, text: Option<String>| text.map(|text| timestamp(what, &text, now, 1)).transpose();

@@ -283,14 +283,13 @@ async fn read(
 ) -> Result<(Imported, ImportMapping), Problem> {
     let family = queue.namespace().family();
     let for_files = params.names().filter(|name| !["unique", "jobName"].contains(name));
-    let mut warnings: Vec<_> = for_files.map(|name| format!("ignored {name}: it applies only to files")).collect();
+    let warnings: Vec<_> = for_files.map(|name| format!("ignored {name}: it applies only to files")).collect();
     let [map, keep, as_written] = ["map", "keep", "asWritten"].map(|name| params.take_all(name));
     let given = ImportParams { map, keep, as_written, ..params.parse()? };
     let (defaults, now) = (NewItem { unique: given.unique, name: given.job_name, ..defaults }, app.now());
     let format = match upload.media_type.as_str() {
         "application/json" if !upload.bytes.trim_ascii_start().starts_with(b"[") => {
             let items: Vec<_> = upload.json::<NewItems>()?.items.into_iter().map(|item| item.or(&defaults)).collect();
-            warnings.extend(items.iter().find_map(NewItem::warning).map(String::from));
             let job = |item: NewItem| item.into_job(now).and_then(|job| job.check(family, None).map(|()| job));
             let jobs = items.into_iter().enumerate().map(|(index, item)| job(item).map_err(|error| error.at(index)));
             return Ok((

@@ -58,9 +58,6 @@ impl<'o> Collector<'o> {
             }
         }
         let item = item.or(&self.options.defaults);
-        if let Some(warning) = item.warning().filter(|new| !self.imported.warnings.iter().any(|old| old == new)) {
-            self.warn(warning);
-        }
         let job = item.into_job(self.now).map_err(|error| error.to_string())?;
         job.check(self.family, None).map_err(|error| error.to_string())?;
         // A correction is checked later, after its respelt cells have been restored to the stored values.

@@ -101,6 +101,7 @@ fn a_job_that_was_replaced_offers_no_restart_and_a_key_option_needs_a_key() {
     add();
     assert!(!offers_restart());
     for body in [r#"{"items": [{"key": "k", "whileLive": true}]}"#, r#"[{"whileLive": true}]"#] {
-        assert!(server.ok("POST Q/items", body)["warnings"].to_string().contains("ignored whileLive"), "{body}");
+        let refusal = server.send("POST Q/items", &[], body);
+        assert!(refusal.status == 400 && refusal.text.contains("needs a deduplication key"), "{body}: {refusal:?}");
     }
 }
