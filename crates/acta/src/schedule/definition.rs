@@ -87,7 +87,7 @@ impl Schedule {
     /// A schedule for a job without a Rust type. It takes the definition's name.
     pub fn raw(definition: Definition, queue: Namespace, expression: &str, payload: Json) -> Result<Self> {
         let (name, missed, overlap) = (definition.name.clone(), Missed::default(), Overlap::default());
-        Self {
+        let schedule = Self {
             name,
             expression: expression.into(),
             timezone: "UTC".into(),
@@ -101,7 +101,8 @@ impl Schedule {
             definition,
             payload,
         }
-        .checked()
+        .checked()?;
+        schedule.doubt().map_or(Ok(schedule), |why| Err(Error::invalid("schedule", expression, why)))
     }
 
     pub(super) fn checked(self) -> Result<Self> {
@@ -147,21 +148,20 @@ impl Schedule {
         Ok(self.timetable()?.describe())
     }
 
-    /// Warns of an expression that was probably written for a scheduler which gives it another meaning.
+    /// Warns of a stored expression that would now be refused.
     pub fn warning(&self) -> Option<String> {
+        self.doubt().map(|why| format!("{:?} {why}", self.expression))
+    }
+
+    /// Finds an expression in Quartz's syntax, to which that gives another meaning.
+    fn doubt(&self) -> Option<String> {
         let [.., "?", _, weekday] = self.expression.split_whitespace().collect::<Vec<_>>()[..] else { return None };
         let has_number = weekday.split([',', '-']).any(|day| day.starts_with(|first: char| first.is_ascii_digit()));
         let words = self.describe().ok().filter(|_| has_number)?;
         Some(format!(
-            "{:?} means {words:?}, because Monday is 1 here. In Quartz and UiPath, Sunday is 1, and it fires a day \
-             earlier. Write the days' names, such as MON",
-            self.expression
+            "means {words:?}, because Monday is 1 here. In Quartz and UiPath, Sunday is 1, and it fires a day earlier. \
+             Write the days' names, such as MON"
         ))
-    }
-
-    /// Logs [`Schedule::warning`].
-    pub(super) fn warn(&self) {
-        self.warning().inspect(|warning| tracing::warn!(schedule = self.name.as_str(), "{warning}"));
     }
 
     pub(super) fn timetable(&self) -> Result<Timetable<'_>> {

@@ -1,6 +1,6 @@
 //! Operator actions on schedules.
 
-use acta_core::{Result, Timestamp};
+use acta_core::{Error, Result, Timestamp};
 
 use super::clock::LedgerClock;
 use super::status::{REMOVED, SCHEDULES};
@@ -109,7 +109,16 @@ impl CallerOps<'_> {
     }
 
     pub(crate) async fn store_schedule(&self, schedule: Box<Schedule>) -> Result<ScheduleStatus> {
-        self.rights.require(Right::Add, Scope::Queue(&schedule.queue))?;
+        let scope = Scope::Queue(&schedule.queue);
+        // A robot often has the same jobdefs as its server, and must learn whether their schedules fire.
+        if !self.rights.may(Right::Add, scope)
+            && self.rights.may(Right::Consume, scope)
+            && let Some(existing) = SCHEDULES.get(&self.ledger, schedule.name.as_str()).await?
+            && existing.value.schedule.queue == schedule.queue
+        {
+            return Err(Error::conflict("the queue has this schedule already, and the token may not replace it"));
+        }
+        self.rights.require(Right::Add, scope)?;
         self.ledger.store_schedule_here(*schedule).await
     }
 

@@ -36,7 +36,6 @@ impl Ledger {
             self.require(Some(SCHEDULE_ATTRIBUTES)).await?;
         }
         schedule.require_calendar(self).await?;
-        schedule.warn();
         let name = schedule.name.as_str();
         let author = self.author().actor.clone().unwrap_or_else(|| Label::trusted("application"));
         loop {

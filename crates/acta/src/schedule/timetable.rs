@@ -160,18 +160,20 @@ mod tests {
     }
 
     #[test]
-    fn a_weekday_that_quartz_counts_differently_gets_a_warning() {
-        let warning = |expression| {
+    fn a_weekday_that_quartz_counts_differently_is_refused() {
+        let refusal = |expression| {
             let (definition, queue) = (acta_core::Definition::new(acta_core::Name::trusted("a")), "a".parse().unwrap());
-            crate::Schedule::raw(definition, queue, expression, acta_core::Json::null()).unwrap().warning()
+            crate::Schedule::raw(definition, queue, expression, acta_core::Json::null())
+                .err()
+                .map(|error| error.to_string())
         };
         for (expression, day) in
             [("0 0 9 ? * 2", "Tuesday"), ("0 0 9 ? * 2-6", "Saturday"), ("0 0 9 ? * 6#3", "Saturday")]
         {
-            assert!(warning(expression).is_some_and(|warning| warning.contains(day)), "{expression}");
+            assert!(refusal(expression).is_some_and(|why| why.contains(day)), "{expression}");
         }
         for expression in ["0 9 * * 2", "0 0 9 ? * MON#2", "0 0 9 ? * *", "0 0 9 1 * ?", "@every 5m"] {
-            assert_eq!(warning(expression), None);
+            assert_eq!(refusal(expression), None);
         }
     }
 

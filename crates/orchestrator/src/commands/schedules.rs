@@ -37,7 +37,7 @@ pub(crate) async fn schedules(settings: &Settings, printer: &Printer, command: S
     for (name, warning) in views.iter().filter_map(|view| Some((&view.name, view.warning.as_ref()?))) {
         printer.complain(&format!("warning: {name}: {warning}"));
     }
-    let empty = "no schedules; `orchestrator serve` registers the jobdefs that have a \"schedule\"";
+    let empty = "no schedules; `orchestrator serve` and `worker` register the jobdefs that have a \"schedule\"";
     printer.list(&views, empty, &["NAME", "SCHEDULE", "TIME ZONE", "NEXT", "SKIPPED", "LAST JOB"], |view| {
         let next = match view.next.first() {
             Some(tick) if view.overdue => format!("{tick} (overdue: no scheduler)"),

@@ -8,6 +8,7 @@ use anyhow::Result;
 use tokio_util::sync::CancellationToken;
 
 use super::wait_for_server;
+use crate::exit::{CliError, Exit};
 use crate::jobdef::Jobdef;
 use crate::printer::Printer;
 
@@ -45,26 +46,29 @@ pub(super) async fn beside<T>(scheduler: Option<Scheduler>, worker: impl Future<
     tokio::join!(worker, scheduler.run(ended.cancelled())).0
 }
 
-/// Leaves them to the server, unless it has one of that name from its own jobdefs.
+/// Leaves them to the server, unless it has one of that name from its own jobdefs. Fails if one would never fire.
 pub(super) async fn store(ledger: &Ledger, schedules: Vec<Schedule>, printer: &Printer, waits: bool) -> Result<()> {
     for schedule in schedules {
         while let Err(error) = ledger.store_schedule(schedule.clone()).await {
-            if !(error.is_forbidden() || matches!(error, Error::Conflict { .. })) {
-                wait_for_server(printer, error, waits).await?;
-                continue;
+            let is_conflict = matches!(error, Error::Conflict { .. });
+            if is_conflict && may_be_there(ledger, &schedule).await {
+                break;
+            } else if is_conflict || error.is_forbidden() {
+                let message = format!("the server would not fire the schedule {}: {error}", schedule.name);
+                let hint = "give the server this jobdef too, let the token add to its queue, or remove `schedule`";
+                return Err(CliError::new(Exit::Refused, message).hint(hint).into());
             }
-            let name = &schedule.name;
-            match ledger.schedules().await {
-                Ok(all)
-                    if all
-                        .iter()
-                        .any(|other| other.schedule.name == *name && other.schedule.queue == schedule.queue) => {}
-                _ => printer.complain(&format!(
-                    "warning: the schedule {name} fires only if the server has its jobdef: {error}"
-                )),
-            }
-            break;
+            wait_for_server(printer, error, waits).await?;
         }
     }
     Ok(())
+}
+
+/// A token that may not list the schedules meets a conflict only if its queue has this one.
+async fn may_be_there(ledger: &Ledger, schedule: &Schedule) -> bool {
+    let is_same = |other: &Schedule| other.name == schedule.name && other.queue == schedule.queue;
+    match ledger.schedules().await {
+        Ok(all) => all.iter().any(|status| is_same(&status.schedule)),
+        Err(_) => true,
+    }
 }
