@@ -57,6 +57,19 @@ for (const [name, connection] of Object.entries(CONNECTIONS)) {
   });
 }
 
+test("a private server releases the outbox as it ends, so that a run until idle finds every job", async (context) => {
+  const app = await withSqlite(context);
+  for (const payload of ["first", "second"]) {
+    await app.produce(`await queue.enqueue("${payload}", { connection: drizzle(db), lane: "one" });`).ended;
+    await app.isOver();
+    const db = new Sqlite(app.file);
+    const leases = db.prepare("SELECT until_ms FROM acta_outbox_source WHERE until_ms > ?").all(Date.now());
+    db.close();
+    assert.deepEqual(leases, []);
+  }
+  await assertRuns(app, "first\nsecond\n");
+});
+
 test("a synchronous transaction at the end of a program reaches a worker that is running", async (context) => {
   const app = await withSqlite(context);
   const worker = app.run(`await queue.enqueue("first"); ${WORKER.replace("untilIdle: true", "")}`);

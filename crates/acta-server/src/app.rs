@@ -150,8 +150,9 @@ impl App {
         trends: &[Trend],
     ) -> Result<Vec<Alert>> {
         let mut alerts = self.ledger.alerts_of(queues, trends).await?;
-        alerts.retain(|alert| alert.queue.as_ref().is_some_and(|queue| caller.sees(queue)));
-        if caller.may(Right::Read, Scope::Ledger) {
+        let sees_outboxes = caller.may(Right::Read, Scope::Ledger);
+        alerts.retain(|alert| alert.queue.as_ref().map_or(sees_outboxes, |queue| caller.sees(queue)));
+        if sees_outboxes {
             alerts.extend(self.outboxes(SECOND).await?.iter().flat_map(OutboxStatus::alerts));
         }
         Alert::sort(&mut alerts);

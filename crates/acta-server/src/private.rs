@@ -3,9 +3,8 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use acta::internal::private::{OutboxFile, PrivateLedger};
+use acta::internal::private::{Outbox, OutboxFile, PrivateLedger};
 use acta::internal::sha256;
-use acta::outbox::Source;
 use acta_core::{Error, Result};
 use acta_store::Address;
 use axum::Router;
@@ -36,7 +35,7 @@ pub struct Setup {
     pub address: Address,
     pub may_migrate: bool,
     /// The outboxes to relay while the client has a worker.
-    pub outboxes: Vec<Arc<dyn Source>>,
+    pub outboxes: Vec<Outbox>,
 }
 
 pub struct PrivateServer {
@@ -83,8 +82,18 @@ impl PrivateServer {
 
     /// Does the background work until the shutdown. If workers have died, it then runs `end_programs` and takes back
     /// their jobs. After an error, the process must end, so that the client starts another.
-    pub async fn run(&self, end_programs: impl Future<Output = ()>) -> Result<()> {
+    ///
+    /// At the shutdown, `noted` gives the outboxes that the client has written to, and may not have announced.
+    pub async fn run(
+        self: &Arc<Self>,
+        end_programs: impl Future<Output = ()>,
+        noted: impl FnOnce() -> Vec<OutboxFile>,
+    ) -> Result<()> {
+        let noted = std::cell::LazyCell::new(noted);
         self.shutdown.run_until_cancelled(self.has_opened.cancelled()).await;
+        if self.open.get().is_none() && !noted.is_empty() {
+            self.attempts.get(Duration::ZERO, self.try_open()).await?;
+        }
         let Some(Open { ledger, app, .. }) = self.open.get() else { return Ok(()) };
         let reported = async {
             self.shutdown.cancelled().await;
@@ -95,7 +104,12 @@ impl PrivateServer {
             if let Err(error) = ledger.report_deaths().await {
                 tracing::warn!(%error, "could not take back the jobs of the process that has ended");
             }
-            ledger.outboxes().empty_own().await;
+            for file in noted.iter() {
+                if let Err(error) = ledger.outboxes().announce(file.clone()).await {
+                    tracing::warn!(%error, "could not announce an outbox of the process that has ended");
+                }
+            }
+            ledger.outboxes().end().await;
         };
         self.is_stale.run_until_cancelled(Box::pin(ledger.run(reported))).await.unwrap_or_else(|| ledger.check())
     }

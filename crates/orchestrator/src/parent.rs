@@ -1,5 +1,6 @@
 //! Ties a server's life to the client that has started it.
 
+use std::io::BufRead as _;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -31,10 +32,10 @@ impl Parent {
         self.id
     }
 
-    /// Returns a token that is cancelled once the parent has ended. It consumes the rest of stdin.
-    pub(crate) fn watch(self) -> Result<CancellationToken> {
+    /// Returns a token that is cancelled once the parent has ended. `on_line` gets the rest of stdin.
+    pub(crate) fn watch(self, on_line: impl FnMut(Vec<u8>) + Send + 'static) -> Result<CancellationToken> {
         let ended = CancellationToken::new();
-        end_after(&ended, || drop(std::io::copy(&mut std::io::stdin(), &mut std::io::sink())))?;
+        end_after(&ended, || std::io::stdin().lock().split(b'\n').map_while(Result::ok).for_each(on_line))?;
         // A process that native code has forked keeps the pipe open. Behind a launcher script, the pipe has to do.
         if platform::parent_id() == Some(self.id) {
             end_after(&ended, move || {

@@ -18,9 +18,8 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::time::{sleep, timeout};
 
 use super::admission::Role;
-pub use super::outboxes::{OutboxFile, Outboxes};
+pub use super::outboxes::{Outbox, OutboxFile, Outboxes};
 use crate::ops::BATCH;
-use crate::outbox::Source;
 use crate::{Ledger, Scheduler};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -46,7 +45,7 @@ pub struct PrivateLedger {
 }
 
 impl PrivateLedger {
-    pub async fn open(address: &Address, may_migrate: bool, outboxes: Vec<Arc<dyn Source>>) -> Result<Self> {
+    pub async fn open(address: &Address, may_migrate: bool, outboxes: Vec<Outbox>) -> Result<Self> {
         let store = PrivateStore::open(address, may_migrate).await?;
         let ledger = Ledger::by_clock(store.store(), Arc::new(SystemClock)).at(&address.place());
         Ok(Self {

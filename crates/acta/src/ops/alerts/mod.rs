@@ -3,6 +3,7 @@
 mod failing;
 #[doc(hidden)]
 pub mod notifications;
+pub(crate) mod quarantines;
 mod robots;
 mod sampling;
 mod schedules;
@@ -218,6 +219,9 @@ impl Ledger {
         alerts.extend(failing::of_imports(self, queues).await?);
         alerts.extend(waiting::alerts(self, queues, &held).await?);
         alerts.extend(self.schedule_alerts().await?);
+        if !self.is_remote() {
+            alerts.extend(quarantines::alerts(self).await?);
+        }
         Alert::sort(&mut alerts);
         Ok(alerts)
     }

@@ -145,7 +145,7 @@ enum Stops {
 impl Stops {
     fn listen() -> Result<Self> {
         Ok(match Parent::adopt()? {
-            Some(parent) => Self::Parent(parent.watch()?),
+            Some(parent) => Self::Parent(parent.watch(drop)?),
             None => Self::Signals(Interrupts::listen()?),
         })
     }

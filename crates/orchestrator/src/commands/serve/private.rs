@@ -1,13 +1,14 @@
 //! `private-server`: the server that a Python or TypeScript client starts for a database URL.
 //!
 //! The client writes a [`Request`] to stdin, where other users cannot read the URL's password. The server answers on
-//! stdout with its address and secret, and then with its log.
+//! stdout with its address and secret, and then with its log. Each further line of stdin is an outbox that the client
+//! has written to, in case it exits before it can announce that by a request.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use acta::outbox::{self, TableName};
+use acta::outbox::TableName;
 use acta_core::Error;
 use acta_server::private::{PrivateServer, Setup};
 use acta_store::Address;
@@ -49,7 +50,10 @@ impl Request {
     fn setup(&self) -> acta_core::Result<Setup> {
         let open = |Outbox { source, table }: &Outbox| {
             let file = source.starts_with("sqlite:").then(|| private::address(source, &self.folder)).transpose()?;
-            outbox::open(&file.as_ref().map_or_else(|| source.clone(), Address::to_string), &TableName::new(table)?)
+            acta::internal::private::Outbox::open(
+                &file.as_ref().map_or_else(|| source.clone(), Address::to_string),
+                &TableName::new(table)?,
+            )
         };
         Ok(Setup {
             may_migrate: may_migrate()?,
@@ -75,7 +79,9 @@ pub(crate) async fn private_server() -> Result<Exit> {
     }
     request.authorities.take().into_iter().for_each(private::trust);
     let programs = Programs::of(parent.id(), request.mark.as_deref());
-    let (ended, secret) = (parent.watch()?, acta::internal::random_hex::<24>()?);
+    let (noted, outboxes) = std::sync::mpsc::channel();
+    let ended = parent.watch(move |line| drop(serde_json::from_slice(&line).map(|file| noted.send(file))))?;
+    let secret = acta::internal::random_hex::<24>()?;
     let server = PrivateServer::new(request.setup(), &secret, ended.clone());
     let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let ready = serde_json::json!({ "url": format!("http://{}", socket.local_addr()?), "token": secret });
@@ -86,7 +92,7 @@ pub(crate) async fn private_server() -> Result<Exit> {
         std::future::pending().await
     };
     tokio::select! {
-        result = server.run(programs.end()) => Ok(result.map(|()| Exit::Done)?),
+        result = server.run(programs.end(), move || outboxes.try_iter().collect()) => Ok(result.map(|()| Exit::Done)?),
         never = programs.watch(|| server.workers_since()) => match never {},
         failure = serving => failure,
     }
