@@ -11,7 +11,7 @@ use crate::Address;
 use crate::internal::replaced;
 
 /// Options that give a new file to its owner alone. On Windows, the folder's access list decides.
-pub(crate) fn private_file() -> OpenOptions {
+pub fn private_file() -> OpenOptions {
     #[cfg_attr(not(unix), expect(unused_mut))]
     let mut options = OpenOptions::new();
     #[cfg(unix)]

@@ -21,6 +21,7 @@ use crate::printer::Printer;
 use crate::remote::ServerSettings;
 pub(crate) use ledger::passed_on;
 pub(crate) use recipients::{EmailSettings, MailSecurity, WebhookFormat, WebhookSettings};
+pub(crate) use security::READABLE;
 pub(crate) use security::SignInSettings;
 
 /// The settings file, in the working directory.
@@ -324,4 +325,9 @@ impl crate::args::WhyArgs {
     pub(crate) fn on(&self, ledger: &Ledger) -> Result<Ledger> {
         Ok(ledger.acting_as(self.actor.as_deref().unwrap_or_default(), self.reason.as_deref())?)
     }
+}
+
+/// Whether a robot has started this process or an ancestor for a job.
+fn is_in_job() -> bool {
+    std::env::var_os("ACTA_ITEM_ID").is_some()
 }

@@ -17,7 +17,7 @@ pub use self::steps::{CANCELLED, CallerStep, StepAction, TransactionFault};
 #[cfg(feature = "postgres")]
 pub use crate::certificate::{https_config, verifier};
 #[cfg(any(feature = "sqlite", feature = "file"))]
-pub use crate::ownership::exposure;
+pub use crate::ownership::{exposure, private_file};
 pub use crate::platform::host_name;
 
 /// An empty store in memory, with repeatable ids.

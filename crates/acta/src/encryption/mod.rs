@@ -76,6 +76,11 @@ impl Encryption {
         Arc::make_mut(&mut self.readable).add(pointer).map(|()| self)
     }
 
+    /// The pointers that stay readable.
+    pub fn readable_pointers(&self) -> Vec<String> {
+        self.readable.pointers()
+    }
+
     /// The ids of the keys, as envelopes and warnings name them.
     pub fn key_ids(&self) -> Vec<&str> {
         self.keys.iter().filter_map(|key| key.header.rsplit('.').next()).collect()
@@ -108,7 +113,8 @@ impl Encryption {
     }
 
     /// Refuses every value with this error, instead of storing it as plain text.
-    pub(crate) fn refusing(fault: Error) -> Self {
+    #[doc(hidden)]
+    pub fn refusing(fault: Error) -> Self {
         Self { fault: Some(Arc::new(fault)), ..Self::without_keys() }
     }
 

@@ -27,6 +27,15 @@ impl Readable {
         Ok(())
     }
 
+    pub(super) fn pointers(&self) -> Vec<String> {
+        let below = |(name, chosen): (&String, &Self)| {
+            let name = name.replace('~', "~0").replace('/', "~1");
+            let rests = if chosen.is_whole { vec![String::new()] } else { chosen.pointers() };
+            rests.into_iter().map(move |rest| format!("/{name}{rest}"))
+        };
+        self.members.iter().flat_map(below).collect()
+    }
+
     /// The chosen members that `json` has, each as `"name":value`.
     pub(super) fn copies(&self, json: &str) -> Vec<String> {
         if self.members.is_empty() {

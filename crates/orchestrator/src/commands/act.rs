@@ -63,7 +63,9 @@ pub(super) async fn erase(settings: &Settings, printer: &mut Printer, args: &Era
     warn_of_cancelled(printer, args, &erasure.selection);
     let Selection { targets, unreadable, .. } = erasure.selection;
     if !args.dry_run || erasure.matches.is_empty() {
-        return apply(&ledger, printer, args, action, (targets, unreadable)).await;
+        let exit = apply(&ledger, printer, args, action, (targets, unreadable)).await?;
+        let is_incomplete = !args.dry_run && erasure.unfinished + erasure.encrypted > 0;
+        return Ok(if exit == Exit::Done && is_incomplete { Exit::Refused } else { exit });
     }
     for (Target { id, state, .. }, found) in targets.iter().filter_map(|job| Some((job, erasure.matches.get(&job.id)?)))
     {

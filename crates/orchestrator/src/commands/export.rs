@@ -27,7 +27,11 @@ pub(crate) async fn export(settings: &Settings, printer: &Printer, args: &Export
     let query = args.which.filter(settings, 1)?;
     let mut report = acta_ops::export::export(&settings.open(printer).await?, query, format).await?;
     if let Some(path) = &args.output {
-        std::fs::File::create(path)
+        acta_store::internal::private_file()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .open(path)
             .and_then(|mut file| std::io::copy(&mut report, &mut file))
             .map_err(|error| CliError::new(Exit::Usage, format!("{}: {error}", path.display())))?;
         printer.complain(&format!("wrote {}", path.display()));

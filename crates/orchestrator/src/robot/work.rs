@@ -221,7 +221,10 @@ impl Work<'_> {
             (name.to_owned(), value.into())
         });
         let secrets = secrets.variables.iter().map(|(name, value)| (name.clone(), value.into()));
-        let env = self.jobdef.variables().chain(secrets).chain(ours).collect();
+        // Without the keys, this makes the command line and the clients refuse to store plain text.
+        let readable = self.ledger.encrypts().then(|| self.ledger.encryption().readable_pointers().join(","));
+        let readable = readable.map(|pointers| (crate::settings::READABLE.to_owned(), pointers.into()));
+        let env = readable.into_iter().chain(self.jobdef.variables()).chain(secrets).chain(ours).collect();
         let command = self.jobdef.command.clone();
         Process::start(Start {
             program: command.program,

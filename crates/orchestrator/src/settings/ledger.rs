@@ -123,6 +123,8 @@ fn refuse_other_candidates(
     let prepares_server = matches!(command, Command::Serve(_) | Command::Migrate(_) | Command::Copy(_));
     let (doubt, remedy) = if database_url.is_some_and(|url| url.starts_with("postgres")) {
         ("DATABASE_URL is set".into(), "add --provider postgres to use that")
+    } else if super::is_in_job() {
+        ("this is a job's program".into(), "name the worker's ACTA_URL or ORCHESTRATOR_ROOT in the jobdef's passEnv")
     } else if !prepares_server && std::env::var("ACTA_URL").is_ok_and(|url| is_server_url(&url)) {
         ("ACTA_URL names a server".into(), "run the command with that server's settings to use its ledger")
     } else if let Some(project) = default_root.and_then(enclosing_project) {

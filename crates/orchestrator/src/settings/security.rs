@@ -12,7 +12,7 @@ use super::{Origin, with_home};
 use crate::exit::{CliError, Exit};
 
 const KEYS: &str = "ACTA_ENCRYPTION_KEYS";
-const READABLE: &str = "ACTA_ENCRYPTION_READABLE";
+pub(crate) const READABLE: &str = "ACTA_ENCRYPTION_READABLE";
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -30,6 +30,12 @@ pub(super) fn encryption(in_file: Option<EncryptionSettings>) -> Result<Option<(
     let (keys, source, origin) = match (variable(KEYS), key_file) {
         (Some(keys), _) => (Ok(keys), KEYS, Origin::Environment),
         (None, Some(path)) => (acta_ops::text::read(&with_home(&path)), "key_file in [encryption]", Origin::File),
+        // It may still read, and report its progress.
+        (None, None) if is_wanted && super::is_in_job() => {
+            let why = format!("its worker encrypts, and it has no keys; add {KEYS} to the jobdef's passEnv or secrets");
+            let refusing = Encryption::refusing(acta_core::Error::misconfigured("this job's program", why));
+            return Ok(Some((refusing, Origin::Environment)));
+        }
         (None, None) if is_wanted => {
             let hint = format!("set {KEYS}, or key_file in [encryption]");
             return Err(CliError::new(Exit::Usage, "encryption is configured, but has no keys").hint(hint).into());

@@ -36,6 +36,8 @@ fn a_new_ledger_and_its_backup_are_private_and_one_that_exists_keeps_its_modes()
         fixture.ok("run job.json");
         fixture.ok("jobs add --queue plain/mail --payload 1 --attach job.json");
         assert_eq!(readable(&root), [] as [PathBuf; 0]);
+        fixture.ok("jobs export --queue plain/mail --output report.csv");
+        assert_eq!(readable(&fixture.path().join("report.csv")), [] as [PathBuf; 0]);
         fixture.ok("doctor");
         drop(server);
 

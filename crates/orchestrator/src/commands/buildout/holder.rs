@@ -11,7 +11,7 @@ use anyhow::Result;
 use serde::Serialize;
 
 use crate::args::{AttachArgs, FailArgs, HeartbeatArgs, HolderArgs};
-use crate::exit::Exit;
+use crate::exit::{CliError, Exit};
 use crate::files::LocalFile;
 use crate::printer::Printer;
 use crate::settings::Settings;
@@ -53,6 +53,11 @@ pub(crate) async fn settle(
 ) -> Result<Exit> {
     let (claimant, files) = (claimant(args)?, LocalFile::all(files)?);
     let (ledger, found) = crate::commands::find_outline(settings, printer, &args.id).await?;
+    if claimant.fence.is_none() && found.job.standing.lost_leases > 0 && found.job.standing.claimed_by == claimant.robot
+    {
+        let message = format!("{} has lost a lease, so its robot's name may mean an earlier claim", found.id());
+        return Err(CliError::new(Exit::ClaimFailure, message).hint("pass the --fence that the claim printed").into());
+    }
     if matches!(outcome, Outcome::Succeeded(Some(_)))
         && !ledger.encrypts()
         && let Ok(job) = ledger.jobs().get(found.id()).await

@@ -104,6 +104,7 @@ fn a_server_whose_ledger_is_deleted_accepts_no_job() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_server_whose_database_is_created_again_accepts_no_job() {
     let fixture = Fixture::on("postgres");
     let server = Served::start(&fixture, &[]);
