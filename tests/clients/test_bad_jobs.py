@@ -94,7 +94,9 @@ def test_a_cancel_ends_the_child_and_its_descendants_before_the_lane_goes_on(sta
 def test_a_child_is_replaced_after_its_jobs_or_above_its_memory(stage, start):
     names = ["healthy"] * 4 + ["grow", "healthy"]
     jobs = stage.queue.enqueue_many({"name": name} for name in names)
-    worker = start(isolation={"maxJobs": 3, "maxMemory": 250_000_000}, concurrency=1, prefetch=2, untilIdle=True)
+    # One claim takes them all, because the answers to two may overtake each other.
+    isolation = {"maxJobs": 3, "maxMemory": 250_000_000}
+    worker = start(isolation=isolation, concurrency=1, prefetch=len(names), untilIdle=True)
     assert worker.wait(TIMEOUT) == 0
     pids = [stage.ended(job).output["pid"] for job in jobs]
     assert [pids.index(pid) for pid in pids] == [0, 0, 0, 3, 3, 5]

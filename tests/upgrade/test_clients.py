@@ -51,19 +51,27 @@ OBSOLETE_TYPESCRIPT_TESTS = [
     "a wait takes its own timeout",
     "the log of an unnamed sleep",
 ]
-# The new server postpones a job at an unnamed wait, as test_unnamed_waits.py shows. Many tests use such waits only in
-# passing, so the old clients get a default name.
-DEFAULT_NAMES = {
-    "python/src/acta/_worker/waits/waits.py": ("self.key = object()", 'self.key, step = object(), step or "unnamed"'),
-    "typescript/src/worker/running-job.ts": ("options.step, place", 'options.step ?? "unnamed", place'),
+# The upgrade steps that the old clients and their tests need.
+PATCHES = {
+    # The new server postpones a job at an unnamed wait, as test_unnamed_waits.py shows. Many tests use such waits only
+    # in passing, so they get a default name.
+    "clients/python/src/acta/_worker/waits/waits.py": (
+        "self.key = object()",
+        'self.key, step = object(), step or "unnamed"',
+    ),
+    "clients/typescript/src/worker/running-job.ts": ("options.step, place", 'options.step ?? "unnamed", place'),
+    # They cannot find the secret of a server without tokens.
+    "clients/python/src/acta/testing.py": ('"serve", ', '"serve", "--allow-anonymous", '),
+    "clients/typescript/src/testing.ts": ('"serve", ', '"serve", "--allow-anonymous", '),
+    "tests/support/server.py": ('"serve", ', '"serve", "--allow-anonymous", '),
 }
 
 
 @pytest.fixture
 def release(tmp_path):
     folder = extract_previous(tmp_path)
-    for name, (old, new) in DEFAULT_NAMES.items():
-        file = folder / "clients" / name
+    for name, (old, new) in PATCHES.items():
+        file = folder / name
         assert old in file.read_text()
         file.write_text(file.read_text().replace(old, new))
     return folder
