@@ -1,6 +1,7 @@
 """Concurrent enqueues that share a request."""
 
 import asyncio
+import logging
 import re
 import threading
 import time
@@ -69,6 +70,22 @@ def test_a_lone_caller_makes_one_request_for_each_job(proxy, proxied):
     for payload in range(3):
         proxied.enqueue(payload)
     assert proxy.operations == ["items"] * 3
+
+
+def test_the_servers_warnings_are_logged_for_each_request(proxy, plain, configure, burst, caplog):
+    async def enqueue_async():
+        async with acta.AsyncClient() as client:
+            await client.queue(plain.name).enqueue()
+
+    configure({"uniqueKeys": True})
+    plain.enqueue(key="k")
+    plain.enqueue()
+    plain.enqueue_many([{}, {}])
+    asyncio.run(enqueue_async())
+    burst(range(3))
+    warning = f"{plain.name}: the queue has unique keys, but items without a key are never deduplicated"
+    assert proxy.operations == [SHARED]
+    assert caplog.record_tuples == [("acta", logging.WARNING, f"{warning}: {count}") for count in (1, 2, 1, 3)]
 
 
 def test_a_generated_key_has_the_time_of_its_request(proxy, proxied, burst):

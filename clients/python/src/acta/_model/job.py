@@ -121,10 +121,3 @@ class Job:
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.id} {self.status}>"
-
-
-def parse_added(reply: Any) -> list[Added]:
-    return [
-        Added(added["id"], added["created"], added.get("payloadDiffers", False), added.get("replaced", False))
-        for added in reply["items"]
-    ]

@@ -6,10 +6,11 @@ from typing import Any
 from .._attachments.upload import upload_inputs
 from .._encryption.cipher import Cipher
 from .._hooks.tracing import trace_headers
+from .._items.added import read_added
 from .._items.new_items import encode_items
 from .._items.options import NewItem
 from .._items.typed import as_typed, has_marks, unmarked
-from .._model.job import Added, Job, parse_added
+from .._model.job import Added, Job
 from .._model.request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
 from .._model.wire import bare_names, fields, job_path, new_enqueue_key, segment
 from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
@@ -34,7 +35,7 @@ def add(
     request = Request("POST", f"{path}/items", body, headers=headers, patience=patience, started=started)
     if has_marks(batch):
         request.unmarked_body = lambda: {"items": list(map(unmarked, batch))}
-    return parse_added((yield request))
+    return read_added(path, (yield request))
 
 
 def find(cipher: Cipher, path: str, **selection: Any) -> Listing[Job]:

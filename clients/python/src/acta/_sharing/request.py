@@ -12,9 +12,10 @@ from contextlib import contextmanager
 from typing import Any
 
 from .._hooks.tracing import Untraced, trace_headers
+from .._items.added import read_added
 from .._items.typed import as_typed
 from .._model.errors import ActaError, ApiError, Unavailable
-from .._model.job import Added, parse_added
+from .._model.job import Added
 from .._model.json import encode
 from .._model.request import Request
 from .._model.wire import bare_names, new_enqueue_key
@@ -145,7 +146,7 @@ class SharedRequest:
         return Request("POST", f"{self._path}/items", body, params, headers=headers, started=self._callers[0].started)
 
     def _add(self, request: Request) -> None:
-        results = list(zip(self._callers, parse_added(self._post(request)), strict=True))
+        results = list(zip(self._callers, read_added(self._path, self._post(request)), strict=True))
         for caller, added in results:
             caller.verdict.set_result(added)
 
