@@ -1,6 +1,7 @@
 """A client with only a database URL has its outbox relayed, or refuses to write to it."""
 
 import asyncio
+import json
 import signal
 import sqlite3
 import subprocess
@@ -141,6 +142,24 @@ def test_a_replaced_private_server_is_told_again(shop):
     stop_private_servers()
     enqueue(shop, "second")
     eventually(lambda: "second" in run(BINARY, "jobs", "list", "--json"))
+
+
+@pytest.mark.full  # The private server counts the quarantined rows every 5 seconds.
+def test_a_quarantined_row_is_an_alert_until_it_is_deleted(shop):
+    def quarantines():
+        listed = subprocess.run([BINARY, "alerts", "--json"], capture_output=True, text=True, timeout=TIMEOUT)
+        assert not listed.stderr
+        return [alert for alert in map(json.loads, listed.stdout.splitlines()) if alert["kind"] == "quarantine"]
+
+    enqueue(shop, "paid")
+    eventually(lambda: count_jobs() == 1)
+    assert not quarantines()
+    execute(shop, "INSERT INTO acta_outbox (namespace, payload) VALUES ('plain/q', 'oops')")
+    (alert,) = eventually(quarantines)
+    assert "shop.db" in str(alert)
+    assert "orchestrator outbox quarantine list" in alert["detail"]
+    execute(shop, "DELETE FROM acta_outbox")
+    eventually(lambda: not quarantines())
 
 
 def test_an_enqueue_waits_for_the_write_lock(shop):
