@@ -176,6 +176,22 @@ def test_errors_retries_and_signals(acta_server):
     }
 
 
+@pytest.mark.parametrize(("job", "attempts"), [({}, 1), ({"max_attempts": 2}, 3)])
+def test_a_job_from_elsewhere_is_retried_only_if_its_task_allows_that(acta_server, acta_client, job, attempts):
+    def record(task_result, **_):
+        finished.append(task_result.status)
+
+    finished = []
+    signals.task_finished.connect(record)
+    with configured(JOB=job):
+        queue = acta.django.queue()
+        failing = queue.enqueue({"args": ["{"]}, name="chores.tasks.parse", max_attempts=3)
+        flaky = queue.enqueue(name="chores.tasks.flaky", max_attempts=3)
+        acta_server.driver(acta.django.worker(), raise_errors=False).skip(3600)
+    assert [acta_client.job(added.id).attempts for added in (failing, flaky)] == [attempts, 2]
+    assert sorted(finished) == ["FAILED", "SUCCESSFUL"]
+
+
 def test_a_job_from_elsewhere_can_name_only_a_task(acta_client):
     good, bad = acta.django.queue().enqueue_many({"name": name} for name in ("chores.tasks.version", "os.getpid"))
     work()

@@ -15,7 +15,8 @@ class ItemOptions(TypedDict, total=False):
 
     - `name` is the job name, which selects a worker's handler.
     - `key` is a business key. With `unique`, the item is skipped if that key is taken.
-    - `dedup_key` is a separate deduplication key. With `while_live`, it is freed when the item finishes.
+    - `dedup_key` is a separate deduplication key.
+    - `while_live` frees the deduplication key when the item finishes. It needs `dedup_key`, or `key` and `unique`.
     - `on_duplicate="replace"` debounces the item, and `max_delay` bounds how long that can put it off.
     - `lane` names a group whose items run one at a time, in order.
     - `priority` is from 0 to 100, and higher ones run first. Only plain queues have priorities.
@@ -80,6 +81,10 @@ _DURATIONS = {"lease", "timeout", "max_delay"}
 
 def item_fields(item: Mapping[str, Any]) -> dict[str, Any]:
     return fields(item, _DURATIONS)
+
+
+def allows_no_retry(options: ItemOptions) -> bool:
+    return options.get("max_attempts") == 1 or options.get("retryable") is False
 
 
 def _matches(pattern: str) -> Callable[[Any], bool]:

@@ -80,9 +80,9 @@ async def _skip_pause(retry: Retry, seconds: float, is_async: bool) -> None:
 
 def _screen_without_deploys(queue_worker: QueueWorker, attempt: Attempt) -> None:
     """A refused payload fails at once, or a test that waits for its job would wait an hour for a newer worker."""
+    _screen(queue_worker, attempt)  # First, because a typed job keeps its attempts.
     if ledger_at(queue_worker.http.endpoint.url) or exclusive_ledger():
         attempt.plan.pop("typed", None)
-    _screen(queue_worker, attempt)
 
 
 def _intercept(connections: Connections, **options: Any) -> httpx.Response:

@@ -196,6 +196,12 @@ class Attempt(Job):
         self.ask_to_stop("lost")
         self.lost = True
 
+    def restrict(self, forbids_retry: Callable[[Attempt], bool]) -> None:
+        """A job that was added by name has its queue's attempts, although its task may allow no retry."""
+        if "typed" not in self.plan and self.raw["maxAttempts"] > 1 and forbids_retry(self):
+            self.plan["once"] = True
+            self.raw["plan"] = self.plan  # An isolated handler's process gets the plan from there.
+
     def start(self) -> None:
         with self._lock:
             if self.stage == "claimed":
@@ -267,7 +273,8 @@ class Attempt(Job):
             "leaseLapsed": observed.lease_lapsed,
             "batch": self.batch_size if is_shared and self.batch_size > 1 else None,
         }
-        if any(facts.values()):
+        # The ledger learns only from the plan that the task of a retryable job allows no retry.
+        if any(facts.values()) or ("once" in self.plan and self.raw["retryable"]):
             facts |= {"plan": self.plan, "endedAt": format_ms(to_ms(ended_at))}
         return {name: value for name, value in facts.items() if value}
 

@@ -25,6 +25,11 @@ class Registration:
     # Of a batch. A handler of single jobs has 0.
     size: int = 0
     wait: float = 0
+    # Whether it is a task that allows no retry.
+    once: bool = False
+
+    def forbids_retry(self, job: Job) -> bool:
+        return self.once
 
     def is_async(self, job: Job) -> bool:
         return self.is_coroutine_function

@@ -31,8 +31,10 @@ class FailureLog:
             return True
         if not is_failure(outcome) or was_cut_short(facts):
             return False
+        if not job["retryable"] or "once" in facts.get("plan", {}):
+            return True
         attempts = 1 if self.has_saved_step else job["attempts"]
-        return not job["retryable"] or (attempts >= job["maxAttempts"] and not has_other_cause(facts))
+        return attempts >= job["maxAttempts"] and not has_other_cause(facts)
 
     def note(self, outcome: Outcome, error: BaseException | None) -> None:
         """Keep the error, and warn now if the job will be retried, because an outage can delay the settle for long."""

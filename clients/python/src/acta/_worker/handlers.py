@@ -54,6 +54,9 @@ class Handlers:
     def obstacle(self, attempt: Attempt) -> str | None:
         return self.of(attempt).obstacle(attempt)
 
+    def forbids_retry(self, attempt: Attempt) -> bool:
+        return self.of(attempt).forbids_retry(attempt)
+
     def check(self) -> None:
         if not self._all:
             raise ValueError("the worker has no handlers; decorate a function with @worker.handler or @worker.task")

@@ -73,6 +73,7 @@ class QueueWorker:
         serves_failures: bool = False,
         is_loop: bool = False,
         obstacle: Callable[[Attempt], str | None] | None = None,
+        forbids_retry: Callable[[Attempt], bool] | None = None,
         grace: float = FOREVER,
         life: Life | None = None,
     ) -> None:
@@ -100,6 +101,7 @@ class QueueWorker:
         # When a claim last took only items that this robot cannot run and that had been passed over before.
         self.fruitless_at = 0.0
         self._obstacle = obstacle
+        self._forbids_retry = forbids_retry
         self._next_obstacle_warning = 0.0
         self._warned_of_other_queues = False
         self.http = http
@@ -388,13 +390,15 @@ class QueueWorker:
         attempt.take(None if self.is_of_worker or attempt.stop == "timeout" else _LEFT_OPEN)
 
     def _screen(self, attempt: Attempt) -> None:
-        """Give an outcome to an item that this robot cannot run."""
+        """Give an outcome to an item that this robot cannot run, or else apply its task's ban on retries."""
         decrypt_claimed(attempt)
         if not attempt.outcome and self._obstacle and (obstacle := self._obstacle(attempt)):
             attempt.end_with(give_back("not-started", obstacle))
             if monotonic() >= self._next_obstacle_warning:
                 self._next_obstacle_warning = monotonic() + _WARNING_INTERVAL
                 logger.warning("%s is left for another worker: %s", attempt.id, obstacle)
+        if not attempt.outcome and self._forbids_retry:
+            attempt.restrict(self._forbids_retry)
 
     def _sign_on(self) -> None:
         self.life.join()

@@ -39,7 +39,7 @@ class QueueWorkers:
         names, self._failure_names = handlers.names(), handlers.names(on_failure=True)
         create = partial(create, life=Life(next(iter(weights))._http))
         for queue in weights if names != [] else ():
-            self.queues[create(queue._path, names=names)] = queue
+            self.queues[create(queue._path, names=names, forbids_retry=handlers.forbids_retry)] = queue
         own = {queue_worker: weights[queue] for queue_worker, queue in self.queues.items()}
         self._unregistered = list(weights) if self._failure_names != [] else []
         for queue in self._unregistered:

@@ -12,7 +12,7 @@ from typing import Any, Generic, Literal, ParamSpec, TypeVar, overload
 from typing_extensions import Self, Unpack
 
 from .._hooks.middleware import Middleware
-from .._items.options import ItemOptions, NewItem
+from .._items.options import ItemOptions, NewItem, allows_no_retry
 from .._model.wire import FOREVER, NAME_RULE, Duration, is_name, seconds
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Declaration, ScheduleOptions
@@ -187,6 +187,9 @@ class Worker:
         The options are those of `ItemOptions`. Set `name` so that renaming the function strands no jobs. A job name
         starts with a letter or digit, so a function such as `_send` needs one. Inside the function,
         `acta.current_item()` gives the item, for steps, progress and waits.
+
+        With `max_attempts=1` or `retryable=False`, a failure is also final for a job that was added by name. A job that
+        was added through the task keeps the attempts that `using` gave it.
         """
 
         def register(function: Callable[P, R]) -> Task[P, R]:
@@ -194,7 +197,7 @@ class Worker:
             self._handlers.middleware.cipher.require_key_of(target._cipher, "the task's queue")
             target._middleware = self._handlers.middleware
             task = Task(target, function, options)
-            self._handlers.add(task.name, Registration(task._handler()))
+            self._handlers.add(task.name, Registration(task._handler(), once=allows_no_retry(options)))
             return task
 
         if isinstance(function, str):

@@ -57,6 +57,10 @@ def check_task_options(given: ItemOptions) -> ItemOptions:
     return given
 
 
+def options_of(task: Any) -> ItemOptions:
+    return getattr(task.func, _ATTRIBUTE, ItemOptions())
+
+
 def to_item(result: Any, defaults: ItemOptions) -> NewItem:
     task = result.task
     _refuse_changed_keys(result)
@@ -64,7 +68,7 @@ def to_item(result: Any, defaults: ItemOptions) -> NewItem:
     if run_at := task.run_after:
         payload["run_after"] = run_at.isoformat()
         run_at = run_at if timezone.is_aware(run_at) else timezone.make_aware(run_at, timezone.get_default_timezone())
-    own: ItemOptions = getattr(task.func, _ATTRIBUTE, ItemOptions())
+    own = options_of(task)
     name = re.sub(r"[^A-Za-z0-9._]", "-", task.module_path)[-100:].lstrip("._-") or "task"
     return {
         **defaults,

@@ -8,6 +8,7 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.utils import timezone
 
+from .._items.options import ItemOptions, allows_no_retry
 from .._model.codec import describe_encrypted
 from .._model.errors import AttemptTimedOut, Cancelled, LeaseLost, UnsavableResult
 from .._model.job import Job
@@ -16,15 +17,16 @@ from .._worker.facts import blame_payload
 from .._worker.item import Item, attempt_of
 from . import _results
 from ._framework import base, normalize_json, signals, task_backends
-from ._jobs import NotATask, arguments_bind, import_task
+from ._jobs import NotATask, arguments_bind, import_task, options_of
 
 
 class TaskHandler(Registration):
     """It takes every job name, because a task may be in any module."""
 
-    def __init__(self, alias: str) -> None:
+    def __init__(self, alias: str, defaults: ItemOptions) -> None:
         super().__init__(self._handle)
         self._alias = alias
+        self._defaults = defaults
 
     def obstacle(self, job: Job) -> str | None:
         """During a deploy, a job may be of a newer release than its worker."""
@@ -43,6 +45,13 @@ class TaskHandler(Registration):
             return _is_async(_enqueued_path(job) or job.name)
         except (Exception, SystemExit):  # The call then fails its job in the same way.
             return False
+
+    def forbids_retry(self, job: Job) -> bool:
+        try:
+            task = import_task(_enqueued_path(job) or job.name or "")
+        except (Exception, SystemExit):  # No task runs, so a retry repeats nothing.
+            return False
+        return allows_no_retry({**self._defaults, **options_of(task)})
 
     def _handle(self, item: Item) -> Any:
         run = _TaskRun(task_backends[self._alias], item)

@@ -62,7 +62,7 @@ class Settings:
             queues = [self.queue(name) for name in _as_list(entry.get("QUEUES") or ["default"])]
         with self._reading("WORKER"):
             self.worker = RelayingWorker(dict.fromkeys(queues, 1), **options.get("WORKER", {}))
-        self.worker._handlers.add(None, TaskHandler(alias))
+        self.worker._handlers.add(None, TaskHandler(alias, self.job))
         self._accepts_any_queue = not entry.get("QUEUES", ["default"])
         self._checked_queues: set[str] = set()
         if self._accepts_any_queue:
