@@ -188,6 +188,26 @@ def test_the_outbox_refuses_at_once_what_the_server_refuses(shop, queue, item):
     assert execute(shop[0], "SELECT count(*) FROM acta_outbox") == [(0,)]
 
 
+@pytest.mark.parametrize("place", ["ledger", "sqlite"])
+@pytest.mark.parametrize("options", [{}, {"key": "k"}, {"unique": True}, {"dedup_key": None}], ids=str)
+def test_while_live_without_a_deduplication_key_is_refused_at_once(shop, queue, options):
+    items = [{}, {"while_live": True, **options}]
+    refusal = r"items\[1\] has while_live, so it needs a dedup_key, or a key and unique"
+    with pytest.raises(ValueError, match=refusal):
+        queue.enqueue_many(items)
+    with pytest.raises(ValueError, match=refusal):
+        stage("dbapi", shop[0], queue.name, items)
+
+
+def test_a_task_with_while_live_may_get_its_key_at_the_enqueue(queue):
+    task = acta.Worker(queue).task(name="sync", while_live=True)(lambda: None)
+    with pytest.raises(ValueError, match="has while_live"):
+        asyncio.run(task.enqueue_async())
+    assert task.using(dedup_key="a").enqueue().created
+    assert task.using(key="b", unique=True).enqueue().created
+    assert task.using(while_live=False).enqueue().created
+
+
 def test_what_has_no_transaction_or_would_block_is_refused(ledger, queue):
     for wrong in (sqlalchemy.create_engine("sqlite://"), "postgres://localhost", None):
         with pytest.raises(TypeError, match="not an engine or a pool"):

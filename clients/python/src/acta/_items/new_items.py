@@ -39,6 +39,8 @@ def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
             encoded["metadata"] = _checked_metadata(f"items[{index}].metadata", metadata)
         if type(cost := encoded.get("cost", 1)) is not int or not 1 <= cost <= _MAX_COST:
             raise ValueError(f"items[{index}].cost must be an integer from 1 to {_MAX_COST}, not {cost!r}")
+        if encoded.get("whileLive") and not ("dedupKey" in encoded or ("key" in encoded and encoded.get("unique"))):
+            raise ValueError(f"items[{index}] has while_live, so it needs a dedup_key, or a key and unique")
         if "typed" in encoded:
             if not isinstance(typed := encoded["typed"], bool):
                 raise ValueError(f"items[{index}].typed must be True or False, not {typed!r}")

@@ -106,10 +106,10 @@ def read_all() -> Operation[list[Schedule]]:
 
 def _encode_item(cipher: Cipher, item: NewItem | None) -> dict[str, Any]:
     (item,) = copy_items([item or {}], {})
-    is_accepted = take_acceptance(item)
-    (job,) = encode_items(cipher.encrypt_items([with_mark(item) if is_accepted else item]))
     if others := {option for option, value in item.items() if value is not None}.difference(_ITEM_OPTIONS):
         raise TypeError(f"a scheduled item cannot have {min(others)!r}; its options are {', '.join(_ITEM_OPTIONS)}")
+    is_accepted = take_acceptance(item)
+    (job,) = encode_items(cipher.encrypt_items([with_mark(item) if is_accepted else item]))
     return {"job": job.pop("name", None), **job}
 
 

@@ -183,8 +183,6 @@ def _job_in_sql(index: int, job: dict[str, Any], now: datetime) -> dict[str, Any
         if "key" not in job:
             raise ValueError(f"items[{index}] is unique, so it needs a key")
         job["dedupKey"] = job["key"]
-    if "dedupKey" not in job:
-        job.pop("whileLive", None)
     for name in ("runAt", "expiresAt"):
         if cast(str, job.get(name, "")).endswith("ms"):
             job[name] = timestamp(name, now + timedelta(milliseconds=int(job[name].removesuffix("ms"))))

@@ -50,7 +50,7 @@ class Task(Generic[P, R]):
     def __init__(self, queue: BaseQueue, function: Callable[P, R], options: ItemOptions) -> None:
         update_wrapper(self, function, updated=())
         options = _reusable(options)
-        encode_items([{"payload": None, **options}])
+        encode_items([{"payload": None, **options, "while_live": False}])  # Its key may come from `using`.
         self.name: str = options.get("name") or function.__name__
         self._queue = queue
         self._function = function
