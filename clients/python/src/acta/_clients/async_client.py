@@ -34,7 +34,10 @@ class AsyncQueue(BaseQueue):
         return await self._add_async(items, idempotency_key)
 
     async def enqueue_in(self, connection: Any, payload: Any = None, **options: Unpack[ItemOptions]) -> Staged:
-        """Add one item in the transaction of an async connection or session: psycopg, asyncpg or SQLAlchemy."""
+        """Add one item in the transaction of an async connection or session: psycopg, asyncpg or SQLAlchemy.
+
+        `Queue.enqueue_in` says where the item goes, and who relays an outbox.
+        """
         return (await self.enqueue_many_in(connection, [{"payload": payload, **options}]))[0]
 
     async def enqueue_many_in(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:

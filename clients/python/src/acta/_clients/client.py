@@ -60,7 +60,8 @@ class BaseClient:
         - `outbox` names the table for `enqueue_in`, which is then used even if the database has a ledger.
         - `relay`, by default `ACTA_RELAY`, says who delivers the outbox's rows if `url` is a database's. With the URL
           of the outbox's database, this client's workers do. `"elsewhere"` means `orchestrator serve --outbox` or
-          `orchestrator outbox relay`. An outbox in a SQLite file needs neither; otherwise `enqueue_in` asks for one.
+          `orchestrator outbox relay`. Workers relay a SQLite file and Django's `DATABASE` without it. For any other
+          outbox, `enqueue_in` raises `ActaError` until it is set.
         - `wake` has PostgreSQL notify idle workers when an `enqueue_in` commits, so that they find the job at once
           instead of within a second. Such transactions commit one at a time.
         - `middleware`, the outermost first, surrounds this client's enqueues and its workers' handlers.

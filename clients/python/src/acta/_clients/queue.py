@@ -53,8 +53,14 @@ class Queue(BaseQueue):
 
         If the ledger is in the same PostgreSQL database, the item goes straight to it. The role then needs the rights
         from `acta.grant_to`, and the transaction must be READ COMMITTED. Otherwise the item goes to the outbox table,
-        from which a relay delivers it, and `ref` is not available. See the client's option `relay`. For a SQLite file,
-        the first call waits up to 2 seconds for the private server to learn of that file.
+        where `ref` is not available, and a relay delivers it after the commit:
+
+        - A client of a server relays nothing. Run `orchestrator serve --outbox` or `orchestrator outbox relay`.
+        - With a database URL, this process and the workers on its machine relay a SQLite file by themselves. The first
+          call waits up to 2 seconds for the private server to learn of that file. Django's workers relay the database
+          of their option `DATABASE`.
+        - For any other outbox, the client's option `relay` or `ACTA_RELAY` must say who relays it. Without either, the
+          call raises `ActaError`.
 
         Database errors are your driver's own, and on PostgreSQL they abort the transaction. The error for a full queue
         is also a `QueueFull`.
@@ -62,7 +68,7 @@ class Queue(BaseQueue):
         return self.enqueue_many_in(connection, [{"payload": payload, **options}])[0]
 
     def enqueue_many_in(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
-        """Add several items in that transaction, with one statement."""
+        """Add several items in that transaction, with one statement. See `enqueue_in`."""
         return self._stage(connection, items)
 
     def find(
