@@ -186,3 +186,31 @@ def test_no_traceback_has_the_secret(closed):
         acta.Client(closed.url).job("missing")
     report = traceback.TracebackException(refusal.type, refusal.value, refusal.tb.tb_next, capture_locals=True)
     assert secret not in "".join(report.format())
+
+
+@pytest.mark.parametrize("kind", [acta.Client, acta.AsyncClient])
+def test_a_connection_to_an_earlier_listener_gets_no_secret(closed, kind):
+    def answer_one_connection(listener):
+        with listener:
+            connection, _ = listener.accept()
+        with connection:
+            while request := connection.recv(65536):
+                received.append(request)
+                connection.sendall(b"HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n")
+
+    async def main():
+        async def schedules():
+            return await client.schedules() if kind is acta.AsyncClient else client.schedules()
+
+        client = kind(closed.url)
+        with pytest.raises(acta.ApiError):
+            await schedules()
+        closed.start()
+        assert await schedules() == []
+        answering.result(TIMEOUT)  # The old connection is closed.
+
+    closed.close()
+    received, listener = [], socket.create_server(("127.0.0.1", closed.port))
+    answering = background(lambda: answer_one_connection(listener))
+    asyncio.run(main())
+    assert [b"authorization" in request.lower() for request in received] == [False]

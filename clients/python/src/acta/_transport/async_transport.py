@@ -22,11 +22,36 @@ _HEAD_START = 0.25
 _Stream = httpcore.AsyncNetworkStream
 
 
-class AsyncTransport(httpx.AsyncHTTPTransport):
+class AsyncTransport(httpx.AsyncBaseTransport):
+    """Has a pool for each secret, because a connection from before a secret may lead to another user's listener."""
+
+    def __init__(self, **options: Any) -> None:
+        self._create = partial(_Pool, **options)
+        self._pools: dict[str | None, _Pool] = {}
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        credentials = request.headers.get("authorization")
+        for other in self._pools.keys() - {credentials}:
+            if other in self._pools and self._pools[other].is_idle:
+                await self._pools.pop(other).aclose()
+        if credentials not in self._pools:
+            self._pools[credentials] = self._create()
+        return await self._pools[credentials].handle_async_request(request)
+
+    async def aclose(self) -> None:
+        for pool in list(self._pools.values()):
+            await pool.aclose()
+
+
+class _Pool(httpx.AsyncHTTPTransport):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         # httpx has no argument for this.
         self._pool._network_backend = _Backend()
+
+    @property
+    def is_idle(self) -> bool:
+        return all(connection.is_idle() for connection in self._pool.connections)
 
 
 class _Backend(httpcore.AsyncNetworkBackend):

@@ -16,7 +16,8 @@ class StackTransport(httpx.BaseTransport):
     def __init__(self, limits: httpx.Limits, **options: Any) -> None:
         self._limits = limits
         self._create = partial(httpx.HTTPTransport, limits=limits, **options)
-        self._pools = {self._create()}
+        # With the credentials of each pool's connection.
+        self._pools: dict[httpx.HTTPTransport, str | None] = {self._create(): None}
         # The pools that no request has, with the times of their return. A deque needs no lock.
         self._idle = deque((pool, time.monotonic()) for pool in self._pools)
 
@@ -25,8 +26,11 @@ class StackTransport(httpx.BaseTransport):
             pool, _ = self._idle.pop()
         except IndexError:
             pool = self._create()
-            self._pools.add(pool)
         try:
+            # A connection from before a server's secret may lead to another user's listener.
+            if self._pools.get(pool) != (credentials := request.headers.get("authorization")):
+                pool.close()
+            self._pools[pool] = credentials
             response = pool.handle_request(request)
         except BaseException:
             self._take_back(pool)
@@ -44,7 +48,7 @@ class StackTransport(httpx.BaseTransport):
         with suppress(IndexError):
             while now - self._idle[0][1] > expiry:
                 unused, _ = self._idle.popleft()
-                self._pools.discard(unused)
+                self._pools.pop(unused, None)
                 unused.close()
         self._idle.append((pool, now))
 
