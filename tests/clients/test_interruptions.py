@@ -53,6 +53,16 @@ def test_descendants_that_have_left_the_group_end_with_their_child(stage, start)
     eventually(lambda: not any(map(is_alive, pids)))
 
 
+def test_the_programs_of_a_child_that_is_killed_end_before_its_job(stage, start):
+    start(isolation={}, concurrency=1)
+    job = stage.queue.enqueue(name="leave", lane="l", max_attempts=1)
+    stage.wait_for("left")
+    child, program = processes_of(stage, "l")
+    os.kill(child, signal.SIGKILL)
+    assert stage.ended(job).failure.code == "killed-by-signal-9"
+    assert not is_alive(program)
+
+
 def test_a_pause_outlasts_a_restart_of_a_worker_with_the_default_name(stage, start):
     job, first = stage.queue.enqueue(name="healthy"), start(untilIdle=True)
     assert first.wait(TIMEOUT) == 0

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+import acta
 from support import BINARY, eventually, run, servers_of
 
 APP = """
@@ -37,6 +38,21 @@ if __name__ == "__main__":
         for item in queue.items(lease=600):
             hold(item)
     worker.run()
+"""
+SUPERVISED = """
+import acta, json, os, pathlib, subprocess, time
+
+worker = acta.Worker(acta.Client().queue(os.environ["QUEUE"]), concurrency=1, lease=600)
+
+@worker.handler
+def hold(item):
+    programs = [subprocess.Popen(["sleep", "120"], start_new_session=apart).pid for apart in (False, True)]
+    if (fork := os.fork()) == 0:
+        time.sleep(120)
+        os._exit(0)
+    pathlib.Path(f"{item.payload}.new").write_text(json.dumps([os.getpid(), *programs, fork]))
+    os.rename(f"{item.payload}.new", item.payload)
+    time.sleep(120)
 """
 FORK = """
 import acta, os
@@ -88,6 +104,36 @@ def test_only_the_handlers_programs_end(tmp_path, kind):
         finally:
             os.killpg(app.pid, signal.SIGKILL)
     sibling.wait()
+
+
+def test_a_supervisor_ends_the_programs_of_its_killed_worker(server, tmp_path):
+    def begin(name):
+        job = client.queue(queue).enqueue(name)
+        eventually((tmp_path / name).exists)
+        return job, json.loads((tmp_path / name).read_text())
+
+    (tmp_path / "app.py").write_text(SUPERVISED)
+    client, queue = acta.Client(server.url), "plain/supervised"
+    command = [sys.executable, "-m", "acta", "app", "--processes=2"]
+    environment = os.environ | {"ACTA_URL": server.url, "QUEUE": queue}
+    with subprocess.Popen(command, cwd=tmp_path, env=environment, preexec_fn=os.setpgrp) as app:
+        programs, others = [], []
+        try:
+            job, (worker, *programs) = begin("first")
+            _, others = begin("second")
+            # So that no later run starts programs.
+            run(*server.command, "queues", "pause", "--queue", queue)
+            # Among them is the resource tracker of `multiprocessing`.
+            children = set(map(int, Path(f"/proc/{app.pid}/task/{app.pid}/children").read_text().split())) - {worker}
+            os.kill(worker, signal.SIGKILL)
+            eventually(lambda: client.job(job.id).state == "ready")
+            assert list(map(is_running, programs)) == [False] * 3
+            assert all(map(is_running, [app.pid, *others, *children]))
+        finally:
+            os.killpg(app.pid, signal.SIGKILL)
+            for pid in filter(is_running, programs + others):
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
 
 
 def test_a_forked_worker_has_its_own_mark_and_its_server_has_none():

@@ -4,12 +4,15 @@ import multiprocessing
 import sys
 import time
 from collections.abc import Callable
+from multiprocessing import resource_tracker
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
 from .._runtime.logging import explain_exit
+from .._transport.mark import adopt_supervisors_mark, marking_child
+from .._worker.isolation.descendants import kill_marked
 from .._worker.shutdown import Shutdown
 
 FAILED = 1
@@ -69,12 +72,17 @@ class _Slot:
             if now >= self._start_at:
                 arguments, self._load_failure = (*self._arguments, self._load_failure), FAILED
                 self._process = _CONTEXT.Process(target=_run, args=arguments, name="acta-worker")
-                self._process.start()
+                if sys.platform != "win32":  # All processes share it, so it must not get the mark of one.
+                    resource_tracker.ensure_running()
+                with marking_child() as self._mark:
+                    self._process.start()
             return None
         if (status := self._process.exitcode) is None:
             return None
         if status == 0 and (is_stopping or self._until_idle):
             return status
+        # They would go on beside the next run of their job.
+        kill_marked(self._mark)
         pid, self._process = self._process.pid, None
         how = f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
         if status == MISCONFIGURED or is_stopping or self._until_idle:
@@ -90,6 +98,7 @@ class _Slot:
         if self._process:
             self._process.kill()
             self._process.join()
+            kill_marked(self._mark)
 
 
 def _run(work: Work, lifeline: Connection, load_failure: int) -> None:
@@ -99,6 +108,7 @@ def _run(work: Work, lifeline: Connection, load_failure: int) -> None:
         except OSError:  # That is how Windows reports the closed pipe.
             return True
 
+    adopt_supervisors_mark()
     try:
         sys.exit(work(is_dismissed, load_failure))
     except KeyboardInterrupt:

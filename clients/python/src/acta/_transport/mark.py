@@ -1,14 +1,34 @@
-"""The mark by which a private server finds the programs that handlers have started, once their worker was killed."""
+"""The mark by which a private server or a supervisor finds the programs of a worker that was killed."""
 
 import os
 import secrets
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 
 from .._runtime.process import PerProcess
 
 _VARIABLE = "ACTA_WORKER_MARK"
 
 own_mark = PerProcess(lambda: secrets.token_hex(16))
+is_supervised = PerProcess(lambda: False)
+
+
+@contextmanager
+def marking_child() -> Iterator[str]:
+    """For a supervisor. Yields a new `NAME=VALUE` that a worker has from its start, so that its forks show it too."""
+    earlier = os.environ.get(_VARIABLE)
+    os.environ[_VARIABLE] = mark = secrets.token_hex(16)
+    try:
+        yield f"{_VARIABLE}={mark}"
+    finally:
+        del os.environ[_VARIABLE]
+        if earlier:
+            os.environ[_VARIABLE] = earlier
+
+
+def adopt_supervisors_mark() -> None:
+    own_mark.set(os.environ[_VARIABLE])
+    is_supervised.set(True)
 
 
 def mark_new_programs() -> None:

@@ -7,6 +7,7 @@ from .._hooks.tracing import Untraced
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
 from .._transport.http import Http
+from .._transport.mark import is_supervised
 from .signs import Signs
 
 _INTERVAL = 0.5
@@ -14,6 +15,8 @@ _INTERVAL = 0.5
 _ECHO = 3.0
 # How long the first claim waits for the report of a dead predecessor.
 _FIRST_LOOK = 2.0
+# How long a supervisor has to end the programs of a dead worker, before another of its workers reports the death.
+_HEAD_START = 0.5
 _REPORT_TIMEOUT = 10.0
 _MAX_PER_REPORT = 1000
 
@@ -85,6 +88,8 @@ class Life:
         echoes = {worker for worker, at in self._reported.items() if monotonic() - at >= _ECHO}
         due = sorted(echoes | (self._signs.dead() - self._reported.keys()))[:_MAX_PER_REPORT]
         if not due:
+            return
+        if is_supervised.get() and self._has_ended.wait(_HEAD_START):
             return
         with Untraced():
             self._http.send("POST", "/workers/deaths", {"workers": due}, timeout=_REPORT_TIMEOUT)

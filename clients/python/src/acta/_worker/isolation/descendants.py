@@ -22,21 +22,36 @@ def kill(leader: int, marker: str) -> None:
         groups = list(_groups_of_descendants(leader, marker) - seen)
 
 
+def kill_marked(variable: str) -> None:
+    """Kill the processes that have this `NAME=VALUE`, and their descendants. Others may share their groups."""
+    seen: set[int] = set()
+    while found := _family([], variable).keys() - seen:
+        for pid in found:
+            with suppress(ProcessLookupError, PermissionError):
+                os.kill(pid, signal.SIGKILL)
+        seen |= found
+
+
 def _groups_of_descendants(leader: int, marker: str) -> set[int]:
-    """Some descendants, such as browsers, start groups of their own. These can be found only on Linux."""
+    """Some descendants, such as browsers, start groups of their own."""
+    # A group outside this process's namespace shows as 0.
+    return set(_family([leader], f"{marker}=").values()) - {0}
+
+
+def _family(roots: list[int], variable: str) -> dict[int, int]:
+    """The roots, the processes with the variable, and their descendants, each with its group. It needs Linux."""
     children: dict[int, list[int]] = {}
-    group_of, found = {}, [leader]
+    group_of, found = {}, list(roots)
     for pid in _process_ids():
         with suppress(OSError, ValueError):  # It has ended, or is another user's.
             _, parent, group, *_ = _read(pid, "stat").rpartition(b")")[2].split()
             children.setdefault(int(parent), []).append(pid)
             group_of[pid] = int(group)
-            if f"{marker}=".encode() in _read(pid, "environ"):
+            if variable.encode() in _read(pid, "environ"):
                 found.append(pid)
     for pid in found:
         found.extend(children.pop(pid, []))
-    # A group outside this process's namespace shows as 0.
-    return {group_of[pid] for pid in found if group_of.get(pid)}
+    return {pid: group_of[pid] for pid in found if pid in group_of}
 
 
 def _process_ids() -> list[int]:
