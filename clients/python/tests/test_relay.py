@@ -39,6 +39,22 @@ shop.commit()
 if "killed" in sys.argv:
     os.kill(os.getpid(), 9)
 """
+LOCKING = """
+import acta, os, sqlite3, sys
+from acta._transport.private import private_server
+
+queue, server = acta.Client().queue("plain/q"), private_server(os.environ["ACTA_URL"])
+if "forked" in sys.argv and os.fork():
+    sys.exit(os.wait()[1])
+shop = sqlite3.connect("shop.db")
+queue.enqueue_in(shop, "paid")
+if "replaced" in sys.argv:
+    server.stop()
+    server.address(60)
+print(os.getpid(), flush=True)
+shop.commit()
+os._exit(0)
+"""
 SERVERS = ["postgres", pytest.param("mysql", marks=pytest.mark.full)]
 
 
@@ -92,6 +108,73 @@ def test_a_sqlite_outbox_needs_no_option(monkeypatch, file, ending):
         assert producer.wait(TIMEOUT) == (0 if ending == "exit" else -signal.SIGKILL)
     eventually(lambda: not servers_of(producer.pid))
     assert work() == ["paid"]
+
+
+@pytest.mark.parametrize("case", ["plain", "forked", "replaced"])
+def test_a_short_producer_may_block_the_creation_of_its_ledger(shop, monkeypatch, case):
+    monkeypatch.setenv("ACTA_URL", "sqlite:shop.db")
+    done = subprocess.run([sys.executable, "-c", LOCKING, case], capture_output=True, text=True, timeout=TIMEOUT)
+    eventually(lambda: not servers_of(int(done.stdout)))
+    assert work() == ["paid"]
+    assert done.returncode == 0
+    assert "still trying" not in done.stderr
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_client_that_only_writes_to_an_outbox_keeps_its_ledger(shop, tmp_path, is_replaced):
+    def add(queue):
+        with closing(sqlite3.connect("shop.db", isolation_level=None)) as connection:
+            queue.enqueue_in(connection, key="k", unique=True)
+
+    def is_refused(queue):
+        try:
+            add(queue)
+        except acta.ApiError as error:
+            return (error.status, error.code) == (424, "misconfigured")
+
+    # The second client sends no announcement of its own.
+    queues = [acta.Client().queue("plain/q") for _ in range(2)]
+    acta.Client().schedules()
+    for queue in queues:
+        add(queue)
+    eventually(lambda: count_jobs() == 1)
+    for file in tmp_path.glob("acta.db*"):
+        file.unlink()
+    if is_replaced:
+        assert work() == []
+    for queue in queues:
+        eventually(lambda queue=queue: is_refused(queue))
+    execute(shop, "DELETE FROM acta_outbox")
+    assert all(map(is_refused, queues))
+    assert execute(shop, "SELECT count(*) FROM acta_outbox") == [(0,)]
+
+    # The server now reads the lines on its standard input.
+    server = queues[0]._http.endpoint.private.current_run
+    server.let_go()
+    eventually(lambda: server.has_ended)
+    assert (tmp_path / "acta.db").exists() == is_replaced
+    execute(shop, """INSERT INTO acta_outbox (namespace, payload) VALUES ('plain/q', '"late"')""")
+    assert work() == []
+    add(acta.Client().queue("plain/q"))
+    assert all(map(is_refused, queues))
+
+
+def test_an_outbox_works_again_once_its_ledger_is_back(shop, tmp_path, monkeypatch):
+    monkeypatch.setattr("acta._producing.announcements._PAUSE_AFTER_REFUSAL", 0)
+    monkeypatch.setattr("acta._producing.announcements._PATIENCE", TIMEOUT)
+    client = acta.AsyncClient()
+
+    async def add():
+        async with databases.with_async_sqlalchemy(shop) as session:
+            await client.queue("plain/q").enqueue_in(session, "paid")
+
+    asyncio.run(add())
+    stop_private_servers()
+    (tmp_path / "acta.db").rename("away")
+    with pytest.raises(acta.ApiError, match="deleted or replaced"):
+        asyncio.run(add())
+    (tmp_path / "away").rename("acta.db")
+    asyncio.run(add())
 
 
 @pytest.mark.full

@@ -17,7 +17,7 @@ from .._transaction.connection import stage, stage_async
 from .._transaction.staging import NoLedger, Staging
 from .._transport.http import Http
 from . import operations
-from .announcements import announce
+from .announcements import announce, repeat_refused
 
 
 class BaseQueue:
@@ -67,6 +67,8 @@ class BaseQueue:
 
     def _stage(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         def send(items: list[NewItem]) -> list[Staged]:
+            if refused := repeat_refused(self._http):
+                refused.wait()
             try:
                 written = stage(connection, self._staging_for(connection), self.name, items)
             except NoLedger:
@@ -80,6 +82,8 @@ class BaseQueue:
 
     async def _stage_async(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         async def send(items: list[NewItem]) -> list[Staged]:
+            if refused := repeat_refused(self._http):
+                await file_threads.run(refused.wait)
             try:
                 written = await stage_async(connection, self._staging_for(connection), self.name, items)
             except NoLedger:

@@ -2,6 +2,8 @@
 
 import httpx
 
+from .._model.errors import ApiError
+
 _HEADER = "Acta-Ledger"
 
 
@@ -11,19 +13,31 @@ class LedgerIds:
     def __init__(self) -> None:
         self._ids: dict[str, str] = {}
 
+    def get(self, place: str) -> str | None:
+        return self._ids.get(place) or of_worker._ids.get(place)
+
     def headers(self, place: str) -> dict[str, str]:
-        return {_HEADER: self._ids.get(place) or of_worker._ids.get(place, "unknown")}
+        return {_HEADER: self.get(place) or "unknown"}
 
     def note(self, place: str, response: httpx.Response) -> httpx.Response:
-        if place not in self._ids and (found := response.headers.get(_HEADER)):
-            self._ids.setdefault(place, of_worker._ids.get(place, found))
+        if place not in self._ids:
+            self.learn(place, response.headers.get(_HEADER))
         return response
+
+    def learn(self, place: str, found: str | None) -> None:
+        if found:
+            self._ids.setdefault(place, of_worker._ids.get(place, found))
 
     def adopt(self, other: "LedgerIds") -> None:
         self._ids.update(other._ids)
 
     def forget(self, place: str) -> None:
         self._ids.pop(place, None)
+
+
+def is_replaced(error: Exception) -> bool:
+    """Other faults, such as a wrong password, have the same status and code."""
+    return isinstance(error, ApiError) and error.status == 424 and "deleted or replaced" in str(error)
 
 
 # For an isolated handler, whose process makes the application's clients anew when it imports them.

@@ -9,6 +9,7 @@ import re
 import threading
 import weakref
 from collections.abc import Callable
+from contextlib import suppress
 from hashlib import sha256
 from typing import Any, NoReturn
 
@@ -66,6 +67,7 @@ class PrivateServer:
         self._process: PerProcess[ServerProcess | None] = PerProcess(lambda: None)
         # Set in a process that gets the address from its parent.
         self._lender: PerProcess[Callable[[float], Address] | None] = PerProcess(lambda: None)
+        self._told: PerProcess[set[bytes]] = PerProcess(set)
         # Not at exit, when workers still have jobs to give back.
         weakref.finalize(self, _let_go, self._process).atexit = False
 
@@ -109,6 +111,17 @@ class PrivateServer:
             server._lender.set(lender)
             _borrowed.append(server)
 
+    def tell(self, line: bytes) -> None:
+        """Write to its standard input, and to that of each replacement. The next request reports a failure to start."""
+        if not self._lender.get():
+            with _lock.get(), suppress(httpx.ConnectError):
+                self._live_process().send(line)
+                self._told.get().add(line)
+
+    def stop_telling(self, line: bytes) -> None:
+        with _lock.get():
+            self._told.get().discard(line)
+
     def expect_worker(self) -> None:
         """Call it before a handler runs. A loop inside an isolated handler leaves its worker's mark in place."""
         if not _borrowed:
@@ -127,7 +140,7 @@ class PrivateServer:
             # Any program may have taken the port of one that has ended.
             if process is None or process.has_ended:
                 self._process.set(process := _start())
-                process.send(self._request())
+                process.send(b"".join([self._request(), *self._told.get()]))
             return process
 
     def _request(self) -> bytes:
