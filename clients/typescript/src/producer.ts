@@ -49,14 +49,23 @@ export class Producer {
       for (const [name, value] of Object.entries(options)) if (!OPTIONS.includes(name)) item[name] = value;
       return prepare(this.http.cipher, target, [item], 1, true);
     });
-    return results.then(([result]) => result as Added | Staged);
+    return this.#announced(
+      results.then(([result]) => result as Added | Staged),
+      options,
+    );
   }
 
   many(target: Target, items: Iterable<NamedItem>, options: Options): Promise<(Added | Staged)[]> {
-    return this.#enqueue(target, options, () => {
+    const results = this.#enqueue(target, options, () => {
       refuseUnknown(options, OPTIONS);
       return prepare(this.http.cipher, target, items, MAX_ITEMS);
     });
+    return this.#announced(results, options);
+  }
+
+  /** The rows are written by then, so the call's timeout must not end this wait. */
+  #announced<T>(written: Promise<T>, options: Options | null): Promise<T> {
+    return this.announcer && options?.connection !== undefined ? this.announcer.after(written) : written;
   }
 
   /** Not `async`: a synchronous transaction awaits nothing, so only an error that is thrown at once rolls it back. */
@@ -69,12 +78,9 @@ export class Producer {
     }
     const connection = (options as Options | null)?.connection;
     const database = connection === undefined ? undefined : adapt(connection);
-    const results = database?.maybeSynchronous
+    return database?.maybeSynchronous
       ? this.#stageAtOnce(database, queue, makeBatch(), options)
       : this.#write(database, queue, makeBatch, options);
-    // The rows are written by then, so the call's timeout must not end this wait.
-    const announcer = database && this.announcer;
-    return announcer ? results.then((staged) => announcer.settled.then(() => staged)) : results;
   }
 
   #write(

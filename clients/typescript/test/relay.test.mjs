@@ -1,6 +1,7 @@
 // With only a database URL, an outbox is relayed, or its enqueue is refused.
 
 import assert from "node:assert/strict";
+import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { Client } from "acta-client";
 import Sqlite from "better-sqlite3";
@@ -125,6 +126,58 @@ test("the replacement of a private server relays the file too", { full }, async 
   await eventually(() => producer.stderr.includes("has died"));
   producer.tell();
   await eventually(async () => (await app.jobs()).length === 2);
+});
+
+for (const isReplaced of [false, true]) {
+  test(`a client of only an outbox notices a ${isReplaced ? "replaced" : "deleted"} ledger`, async (context) => {
+    const app = await withSqlite(context);
+    const producer = app.produce(`
+      const add = () => queue.enqueue("shipped", { connection: drizzle(db), dedupKey: "k" });
+      const outcome = async () => add();
+      await add();
+      await told();
+      while (await outcome().then(() => true, ({ status }) => console.log(status)))
+        await new Promise((resolve) => setTimeout(resolve, 50));
+      db.exec("DELETE FROM acta_outbox");
+      try {
+        add();
+      } catch ({ status }) {
+        console.log(status, db.prepare("SELECT * FROM acta_outbox").all().length);
+      }
+      db.exec(\`INSERT INTO acta_outbox (namespace, payload) VALUES ('plain/work', '"late"')\`);`);
+    await eventually(async () => app.servers().length > 0 && (await app.jobs().catch(() => [])).length === 1);
+    for (const end of ["", "-wal", "-shm"]) rmSync(join(app.folder, `acta.db${end}`), { force: true });
+    if (isReplaced) await assertRuns(app, "");
+    producer.tell();
+    await producer.prints("424\n424 0\n");
+    await producer.ended;
+    await app.isOver();
+    assert.equal(existsSync(join(app.folder, "acta.db")), isReplaced);
+    await assertRuns(app, "");
+  });
+}
+
+test("a refusal is thrown by the next synchronous transaction, and does not end the process", async (context) => {
+  const app = await withSqlite(context);
+  const producer = app.produce(`
+    const add = () => drizzle(db).transaction((tx) => void queue.enqueue("shipped", { connection: tx }));
+    await client.schedules();
+    console.log("ready");
+    await told();
+    add();
+    await once(process.stdin.ref(), "data");
+    try {
+      add();
+    } catch ({ status }) {
+      console.log(status);
+    }
+    process.exit();`);
+  await producer.prints("ready");
+  rmSync(join(app.folder, "acta.db"));
+  producer.tell();
+  await eventually(() => producer.stderr.includes("could not announce"));
+  producer.tell();
+  assert.deepEqual([await producer.ended, producer.stdout], [[0, null], "ready\n424\n"]);
 });
 
 test("SQLite without a known file is refused before it writes, unless a relay is named", async (context) => {

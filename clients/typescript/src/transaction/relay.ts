@@ -58,6 +58,7 @@ export function stageAndAnnounce(
   signal: Signal,
 ): Staged[] | Promise<Staged[]> {
   if (database.dialect !== "sqlite") refuseUnrelayed(database.dialect);
+  announcer.throwIfRefused();
   const [table, schema = "main"] = (outbox ?? USUAL_TABLE).split(".").reverse() as [string, string?];
   const driver = schema === "main" && typeof database.driver === "object" ? database.driver : null;
   return andThen((driver && mainFiles.get(driver)) ?? fileOf(database, schema), (path) => {
@@ -73,7 +74,7 @@ export function stageAndAnnounce(
 }
 
 /** A query function that only runs statements may throw at this one, or return no rows. */
-function fileOf(database: Database, schema: string): string | undefined | Promise<string | undefined> {
+export function fileOf(database: Database, schema: string): string | undefined | Promise<string | undefined> {
   try {
     const result = database.select ? database.select(FILES, []) : database.query(FILES, []);
     return isThenable(result)
@@ -95,6 +96,6 @@ function fileIn(result: unknown, schema: string): string | undefined {
 }
 
 /** Goes on at once if it can, because a synchronous transaction ends when its function returns. */
-function andThen<T, U>(value: T | Promise<T>, next: (value: T) => U | Promise<U>): U | Promise<U> {
+export function andThen<T, U>(value: T | Promise<T>, next: (value: T) => U | Promise<U>): U | Promise<U> {
   return value instanceof Promise ? value.then(next) : next(value);
 }
