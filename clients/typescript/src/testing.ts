@@ -31,12 +31,14 @@ export interface TestServerOptions extends CallOptions {
   args?: readonly string[] | undefined;
   /**
    * The URL of the application's database, or `sqlite:FILE`. The kit needs it if your `connection` is a query function,
-   * or belongs to another driver than pg, mysql2 and better-sqlite3. It connects with one of those three.
+   * or belongs to another driver than pg, mysql2 and better-sqlite3. It connects with one of those three. On SQLite,
+   * an enqueue does not need it if the connection returns the rows of a PRAGMA.
    */
   database?: string | undefined;
   /**
    * Whether clients may write to a database, or to a server that `startServer` has not started. That may be your real
-   * one, so the default is `"refuse"`. Pass `"allow"` if the test sets up such a ledger itself.
+   * one, so the default is `"refuse"`. Pass `"allow"` if the test sets up such a ledger itself, or runs a relay for an
+   * outbox that the kit cannot read. That outbox then gets ordinary rows, which any relay delivers.
    */
   otherServers?: "refuse" | "allow" | undefined;
   /** A folder for the ledger, which is kept. By default it is a temporary one, which `stop` removes. */

@@ -172,7 +172,43 @@ for (const [place, open] of Object.entries(SHOPS)) {
     if (hasLedger) await assertLedgerIsEmpty(client);
     else assert.equal(await realRelayDelivers(context, url), false);
   });
+
+  if (hasLedger) continue;
+  test(`${place}: a query function leaves no job in an outbox that no relay has used`, { full }, async (context) => {
+    const { url, opaque, run } = await openShop(context);
+    const server = await ownServer(context, { otherServers: undefined });
+    await server.client.enqueue(charge, "test", { connection: opaque, lane: "one", dedupKey: "one" });
+    await assert.rejects(server.assertEnqueued(charge), /startServer\(\{ database/);
+    await server.stop();
+    assert.equal(await realRelayDelivers(context, url), false);
+    await run("INSERT INTO acta_outbox (namespace, name, payload, lane) VALUES ('plain/orders', 'charge', '0', 'one')");
+    assert.equal(await realRelayDelivers(context, url), true);
+  });
 }
+
+test("a SQLite query function that returns rows needs no URL", async (context) => {
+  const database = new Sqlite(join(temporaryFolder(context), "shop.db")).exec(await ddl("sqlite"));
+  context.after(() => database.close());
+  const query = (sql, values) => {
+    const statement = database.prepare(sql);
+    return statement.reader ? statement.all(values) : statement.run(values);
+  };
+  const client = new Client({ url: `sqlite:${join(temporaryFolder(context), "real.db")}` });
+  for (const each of [query, async (...all) => query(...all)]) {
+    const server = await ownServer(context, { otherServers: undefined });
+    for (const end of ["ROLLBACK", "COMMIT"]) {
+      database.exec("BEGIN");
+      const added = client.enqueue(charge, end, { connection: { dialect: "sqlite", query: each } });
+      // A synchronous transaction cannot wait for the enqueue.
+      if (each !== query) await added;
+      database.exec(end);
+      await added;
+    }
+    assert.equal((await server.assertEnqueued(charge, { count: 1 }))[0].payload, "COMMIT");
+    await server.stop();
+    assert.deepEqual(database.prepare("SELECT id FROM acta_outbox").all(), []);
+  }
+});
 
 test("ids, dependencies and duplicates work as in the real ledger", async (context) => {
   const [{ client, assertEnqueued }, connection] = [await ownServer(context), await connect(context, LEDGER)];

@@ -10,6 +10,7 @@ import { messageOf } from "../thrown.js";
 import { type Database, findCause } from "../transaction/connection.js";
 import { quoteTable, stage } from "../transaction/outbox.js";
 import { type Enqueue, enqueueOnPostgres, probe, type Query, queryOn } from "../transaction/postgres.js";
+import { andThen, fileOf } from "../transaction/relay.js";
 import type { Writer } from "../transaction/writer.js";
 import { asSqlite, dialectOf, query, urlOf } from "./databases.js";
 import type { Entry } from "./journal.js";
@@ -40,13 +41,18 @@ export function writerFor(ledger: TestLedger): Writer {
       if (await isTheTestsDatabase(ledger, run)) return enqueueOnPostgres(database, enqueue, signal);
       const { usesOutbox, nowMs } = await probe(run, enqueue.outbox);
       if (!usesOutbox) return divert(ledger, database, enqueue, run);
-      return hold(ledger, database, enqueue, nowMs, async (table) => ({
+      return hold(ledger, database, locate(ledger, database), enqueue, nowMs, async (table) => ({
         table: (await run(QUALIFIED, [table]))[0]?.name ?? table,
         transaction: await transactionOf(run),
       }));
     },
-    toOutbox: (database, enqueue) =>
-      hold(ledger, database, enqueue, Date.now(), async (table) => ({ table: await qualify(database, table) })),
+    toOutbox: (database, enqueue, signal) =>
+      andThen(locate(ledger, database) ?? askForUrl(ledger, database), (url) => {
+        // After a timeout the caller may have ended the transaction, and the statement would run outside it.
+        signal.throwIfAborted();
+        const describe = async (table: string) => ({ table: await qualify(database, table) });
+        return hold(ledger, database, url, enqueue, Date.now(), describe);
+      }),
   };
 }
 
@@ -136,11 +142,12 @@ async function qualify(database: Database, table: string): Promise<string> {
 function hold(
   ledger: TestLedger,
   database: Database,
+  url: string | undefined,
   enqueue: Enqueue,
   nowMs: number,
   describe: (table: string) => Promise<Partial<Entry>>,
 ): Staged[] | Promise<Staged[]> {
-  const [url, sqlite] = [locate(ledger, database), asSqlite(database)];
+  const sqlite = asSqlite(database);
   if (!url && !sqlite) return stageUnread(ledger, database, enqueue, nowMs);
   const entry = { ...newEntry(enqueue, url), table: quoteTable(database.dialect, enqueue.outbox) };
   const record = (results: Staged[], details: Partial<Entry> = {}) => {
@@ -148,35 +155,43 @@ function hold(
     ledger.journal.add({ ...entry, ...details });
     return results;
   };
-  // With a lane or a key, a held row would keep the developer's own rows waiting.
-  const items = enqueue.items.map((item) => ({ ...item, fields: { ...item.fields, lane: null, dedupKey: null } }));
-  const staged = stage(database, enqueue.outbox, enqueue.queue, items, nowMs, heldAs(entry));
+  const staged = stage(database, enqueue.outbox, enqueue.queue, unordered(enqueue), nowMs, heldAs(entry));
   return Array.isArray(staged)
     ? record(staged)
     : staged.then(async (done) => record(done, await describe(entry.table)));
 }
 
 /**
- * Tests of releases 0.3 and 0.4 relay the rows of a query function themselves, so those are ordinary rows. The statement
- * fails if the outbox is the developer's: a relay holds it, or has delivered from it before the test.
+ * For an outbox that the kit cannot read. Its rows are held, unless the test may relay them itself. The kit cannot
+ * delete them either, so the statement fails if a relay holds the outbox, or has delivered from it before the test.
  */
 function stageUnread(ledger: TestLedger, database: Database, enqueue: Enqueue, nowMs: number) {
   const { outbox, queue, items } = enqueue;
   if (ledger.settings.hasRelay) return stage(database, outbox, queue, items, nowMs);
   const source = quoteTable(database.dialect, outbox).replace(/.$/, "_source$&");
   const isServed = `relay IS NOT NULL OR since_ms < ${ledger.startedAtMs}`;
-  const status = `(SELECT CASE WHEN ${isServed} THEN -1 ELSE 0 END FROM ${source})`;
+  const mayRelay = ledger.listed.otherServers === "allow";
+  const constants = mayRelay ? { status: "0" } : heldAs(newEntry(enqueue, undefined));
+  const status = `(SELECT CASE WHEN ${isServed} THEN -1 ELSE ${constants.status} END FROM ${source})`;
   const explain = (error: unknown): never => {
     if (!isCheckViolation(error)) throw error;
-    throw new ActaError(`a real relay would deliver this test's jobs from this database; ${FIX}`, { cause: error });
+    throw new ActaError(`the test kit cannot read this outbox, which a real relay uses; ${FIX}`, { cause: error });
   };
   ledger.hasUnreadRows = true;
   try {
-    const staged = stage(database, outbox, queue, items, nowMs, { status });
+    const staged = stage(database, outbox, queue, mayRelay ? items : unordered(enqueue), nowMs, {
+      ...constants,
+      status,
+    });
     return Array.isArray(staged) ? staged : staged.catch(explain);
   } catch (error) {
     return explain(error);
   }
+}
+
+/** With a lane or a key, a held row would keep the developer's own rows waiting. */
+function unordered({ items }: Enqueue): Enqueue["items"] {
+  return items.map((item) => ({ ...item, fields: { ...item.fields, lane: null, dedupKey: null } }));
 }
 
 function heldAs({ name }: Entry): Record<string, string> {
@@ -186,6 +201,12 @@ function heldAs({ name }: Entry): Record<string, string> {
 function locate(ledger: TestLedger, database: Database): string | undefined {
   const given = ledger.settings.applicationDatabase;
   return given && dialectOf(given) === database.dialect ? given : urlOf(database);
+}
+
+/** Any SQLite driver can tell its file. If the test's server relays the outbox, the kit need not read it. */
+function askForUrl(ledger: TestLedger, database: Database): string | undefined | Promise<string | undefined> {
+  if (database.dialect !== "sqlite" || ledger.settings.hasRelay) return undefined;
+  return andThen(fileOf(database, "main"), (file) => file && `sqlite:${file}`);
 }
 
 export function newEntry({ queue, items }: Pick<Enqueue, "queue" | "items">, url: string | undefined): Entry {
