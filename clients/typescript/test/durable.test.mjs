@@ -16,10 +16,6 @@ test("a step runs once, and returns its value as it was saved", async () => {
   await drain(async (job) => {
     seen.push(await job.step("date", () => (calls++, new Date(0))), await job.step("nothing", () => void calls++));
     if (job.attempts === 1) throw new Error("again");
-    await assert.rejects(
-      job.step("sleep:1", () => 1),
-      /reserved/,
-    );
     await assert.rejects(job.step("flaky", () => assert.fail()));
     return [await job.step("flaky", () => 1), await job.step("flaky", () => 2)];
   });
@@ -36,13 +32,7 @@ test("a step that Python saved as awaited is not run again", async () => {
   await api(server, "POST", `/jobs/${added.id}/steps`, { ...holder, name: "acta.await:price", value });
   const settlements = [{ id: added.id, fence: holder.fence, outcome: "release" }];
   await api(server, "POST", `/queues/${queue.name}/settle`, { robot: "python", settlements });
-  await drain(async (job) => {
-    await assert.rejects(
-      job.step("acta.await:other", () => 1),
-      /reserved/,
-    );
-    return job.step("price", () => "again");
-  });
+  await drain((job) => job.step("price", () => "again"));
   assert.deepEqual(await client.result(added), value);
 });
 

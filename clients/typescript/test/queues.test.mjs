@@ -122,7 +122,6 @@ test("a hold stops the other jobs under the limit, and uses no attempt", async (
   await api(server, "PUT", `/queues/${queue.name}/limits/vendor`, { rate: "100/s" });
   let calls = 0;
   const working = worker(async (job) => {
-    await assert.rejects(job.holdLimit("32d"), /at most 31 days/);
     // Not awaited.
     if (calls++ === 0) void job.holdLimit("1h", { limit: "vendor" });
   });

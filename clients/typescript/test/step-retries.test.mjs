@@ -132,17 +132,19 @@ test("a cancel ends the tries", async (context) => {
 });
 
 test("the options are checked", async () => {
-  const { run } = await oneJob(server);
-  await run(async (job) => {
-    for (const [options, message] of [
-      [{ maxAttempts: 0 }, /maxAttempts/],
-      [{ backoff: "none" }, /backoff needs maxAttempts/],
-      [{ timeout: 0 }, /timeout must be/],
-      [{ errors: [() => null] }, /array of classes/],
-      [{ errors: [TypeError, class TypeError {}] }, /two classes named "TypeError"/],
-    ])
-      await assert.rejects(job.step("llm", assert.fail, options), { name: "ValidationError", message });
-  });
+  for (const [options, message] of [
+    [{ maxAttempts: 0 }, /maxAttempts/],
+    [{ backoff: "none" }, /backoff needs maxAttempts/],
+    [{ timeout: 0 }, /timeout must be/],
+    [{ errors: [() => null] }, /array of classes/],
+    [{ errors: [TypeError, class TypeError {}] }, /two classes named "TypeError"/],
+  ]) {
+    const { run } = await oneJob(server);
+    await assert.rejects(
+      run((job) => job.step("llm", assert.fail, options)),
+      { name: "ValidationError", message },
+    );
+  }
 });
 
 test("the jobs of a batch wait for their next tries together", async () => {

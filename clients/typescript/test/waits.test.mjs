@@ -41,26 +41,26 @@ test("named waits save the steps that the other clients read", async () => {
 });
 
 test("names and options are checked", async () => {
-  const { run } = await oneJob(server);
-  await run(async (job) => {
-    for (const [call, message] of [
-      [() => job.sleep(1, { step: "" }), /the name of a wait, must be a string of 1 to 200 bytes/],
-      [() => job.sleep(1, "rest"), /must be an object/],
-      [() => job.waitForChildren({ name: "all" }), /unknown option "name".*step/],
-      [() => job.waitForSignal("go", { step: "x".repeat(201) }), /1 to 200 bytes/],
-      [() => job.waitForSignal("acta.signals", { step: "any" }), /reserved/],
-      [() => job.waitForSignal("acta.children.signals", { step: "any" }), /reserved/],
-      [() => job.step("acta.wait:mine", () => 1), /reserved/],
-      [() => job.step("acta.patch:mine", () => 1), /reserved/],
-      [() => job.step("acta.again:2:mine", () => 1), /reserved/],
-      [() => job.sleep(1), /needs a name, as in job.sleep\("1h", \{ step: "pause" \}\); jobs in flight keep/],
-      [() => job.waitForSignal("go", { timeout: 1 }), /needs a name, as in job.waitForSignal/],
-      [() => job.waitForChildren(), /needs a name, as in job.waitForChildren/],
-      [() => job.patched(), /a patch's name/],
-    ]) {
-      await assert.rejects(call, { name: "ValidationError", message });
-    }
-  });
+  for (const [call, message] of [
+    [(job) => job.sleep(1, { step: "" }), /the name of a wait, must be a string of 1 to 200 bytes/],
+    [(job) => job.sleep(1, "rest"), /must be an object/],
+    [(job) => job.waitForChildren({ name: "all" }), /unknown option "name".*step/],
+    [(job) => job.waitForSignal("go", { step: "x".repeat(201) }), /1 to 200 bytes/],
+    [(job) => job.waitForSignal("acta.signals", { step: "any" }), /reserved/],
+    [(job) => job.waitForSignal("acta.children.signals", { step: "any" }), /reserved/],
+    [(job) => job.step("sleep:1", () => 1), /reserved/],
+    [(job) => job.step("acta.await:other", () => 1), /reserved/],
+    [(job) => job.step("acta.wait:mine", () => 1), /reserved/],
+    [(job) => job.step("acta.patch:mine", () => 1), /reserved/],
+    [(job) => job.step("acta.again:2:mine", () => 1), /reserved/],
+    [(job) => job.sleep(1), /needs a name, as in job.sleep\("1h", \{ step: "pause" \}\); jobs in flight keep/],
+    [(job) => job.waitForSignal("go", { timeout: 1 }), /needs a name, as in job.waitForSignal/],
+    [(job) => job.waitForChildren(), /needs a name, as in job.waitForChildren/],
+    [(job) => job.patched(), /a patch's name/],
+  ]) {
+    const { run } = await oneJob(server);
+    await assert.rejects(run(call), { name: "ValidationError", message });
+  }
 });
 
 test("a named sleep keeps its deadline when sleeps come and go before it, or its duration changes", async () => {

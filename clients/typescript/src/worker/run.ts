@@ -15,7 +15,7 @@ import { type Facts, fromError, type Outcome, stopped, succeeded, withFacts, wit
 import { excuse } from "./unawaited.js";
 import { Branches, passTurns } from "./waits/branches.js";
 import { countLulls } from "./waits/lulls.js";
-import { isInRunningStep, stepsOf } from "./waits/step-context.js";
+import { failStepsAround, isInFailedTry, isInRunningStep, stepsOf } from "./waits/step-context.js";
 
 /** An outcome that stands whatever the handler does next, and the error that tells it so. */
 interface Verdict {
@@ -160,9 +160,8 @@ export class Run {
   trackWait<T>(operation: () => Promise<T>, what: () => string): Promise<T> {
     if (stepsOf(this.attempt).length > 0) {
       // A wait lets every step finish first, but this step cannot finish before the wait does.
-      return this.track(() =>
-        Promise.reject(new ValidationError("a wait cannot be inside a step; put it between two")),
-      );
+      const error = new SystemError("a wait cannot be inside a step; put it between two", { code: "wait-in-step" });
+      return this.track(() => new Promise(() => this.refuseCall(error, { final: true })));
     }
     if (!this.#suspension) return this.track(operation, what);
     this.call.leave?.(this.#suspension.error);
@@ -219,6 +218,18 @@ export class Run {
     const { stopReason } = attempt;
     const outcome = stopReason ? call.shareOf(attempt, stopped(stopReason)) : withFacts(fromError(error), facts);
     this.#failure ??= { outcome, error: (stopReason ?? error) as Error };
+  }
+
+  /** Fails the attempt because a call has not happened. A handler that catches the error would go on as if it had. */
+  refuseCall(error: unknown, facts: Facts = {}): never {
+    const { attempt } = this;
+    const isVerdict = error instanceof Suspension || error === this.#failure?.error;
+    if (!isVerdict && !isInFailedTry(attempt)) {
+      const goesOn = !this.#suspension && !this.raised;
+      if (goesOn || facts.final) this.veto(error, { step: stepsOf(attempt).at(-1), ...facts });
+      failStepsAround(attempt, error);
+    }
+    throw error;
   }
 
   /** A damaged value fails the job, and a missing key leaves it for another worker, even if the handler catches that. */

@@ -126,8 +126,9 @@ class RunningJob implements ActiveJob {
     work: (context: StepContext) => Value | PromiseLike<Value>,
     options: StepOptions = {},
   ): Promise<Stored<Value>> {
-    return this.#step("step", name, async () => {
+    return this.#step("step", name, () => {
       checkStepName(name);
+      if (typeof work !== "function") throw new ValidationError("a step needs a function, as in () => charge(card)");
       refuseUnknown(options, ["connection", "maxAttempts", "backoff", "timeout", "errors"]);
       const [{ steps }, policy] = [this.#durable, policyOf(options)];
       // A connection that is undefined by mistake must not make a plain step.
@@ -144,7 +145,9 @@ class RunningJob implements ActiveJob {
   }
 
   holdLimit(until: Time, options: HoldOptions = {}): Promise<never> {
-    return this.#run.track(() => holdLimit(this.#journal, until, options));
+    return this.#run.track(() =>
+      holdLimit(this.#journal, until, options).catch((error) => this.#run.refuseCall(error)),
+    );
   }
 
   waitForSignal(
@@ -158,11 +161,11 @@ class RunningJob implements ActiveJob {
   }
 
   patched(name: string): Promise<boolean> {
-    return this.#run.track(() => this.#durable.waits.patched(name));
+    return this.#run.track(() => this.#durable.waits.patched(name).catch((error) => this.#run.refuseCall(error)));
   }
 
   spawn(step: string, ...rest: unknown[]): Promise<Spawned> {
-    return this.#step("spawn", step, async () => {
+    return this.#step("spawn", step, () => {
       const definition = isDefinition(rest[0]) ? (rest.shift() as JobDefinition) : undefined;
       const [items, options = {}] = rest as [Iterable<NamedItem>, (SpawnOptions & { queue?: string })?];
       refuseUnknown(options, ["detached", "errors", ...(definition ? [] : ["queue"])]);
@@ -210,15 +213,24 @@ class RunningJob implements ActiveJob {
     this.#run.onEnd = listener;
   }
 
-  #step<T>(kind: "step" | "spawn", name: string, operation: () => Promise<T>): Promise<T> {
+  /** `begin` throws if it refuses the call. If its promise rejects, the step has failed, which the handler may catch. */
+  #step<T>(kind: "step" | "spawn", name: string, begin: () => Promise<T>): Promise<T> {
     if (this.#run.wait) this.#madeDurable?.waits.warnOfLoser();
+    const operation = async () => {
+      try {
+        return begin();
+      } catch (error) {
+        return this.#run.refuseCall(error);
+      }
+    };
     const ended = this.#run.track(operation, () => `the ${kind} ${JSON.stringify(name)}`);
     if (this.#run.call.isShared) this.#run.branches.countStep(ended);
     return this.#durable.races.watch(ended);
   }
 
-  #wait<T>(options: Partial<WaitOptions>, operation: () => Promise<T>): Promise<T> {
+  #wait<T>(options: Partial<WaitOptions>, pass: () => Promise<T>): Promise<T> {
     this.#durable.transactions.noteWait();
+    const operation = () => pass().catch((error) => this.#run.refuseCall(error));
     return this.#durable.races.watch(this.#run.trackWait(operation, () => `the wait ${JSON.stringify(options.step)}`));
   }
 

@@ -9,6 +9,8 @@ interface Frame {
   /** The ids of the steps around the code, outermost first. */
   steps: string[];
   state: "running" | "returned" | "failed";
+  /** Set if the step must fail even if its function returns. */
+  refusal?: { error: unknown };
   /** The frame of the step around it, which in a batch may be another job's. */
   outer: Frame | undefined;
 }
@@ -20,12 +22,18 @@ export async function asStepOf(attempt: Attempt, id: string, work: () => unknown
   const frame: Frame = { owner: attempt.serial, steps, state: "running", outer: storage.getStore() };
   try {
     const value = await storage.run(frame, work);
+    if (frame.refusal) throw frame.refusal.error;
     frame.state = "returned";
     return value;
   } catch (error) {
     frame.state = "failed";
     throw error;
   }
+}
+
+/** Keeps the steps around a refused call from being saved, because a later run would then skip that call. */
+export function failStepsAround(attempt: Attempt, error: unknown): void {
+  for (const frame of framesOf(attempt)) frame.refusal ??= { error };
 }
 
 /** The ids of the steps around the calling code, outermost first. */
