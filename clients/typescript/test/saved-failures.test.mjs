@@ -134,6 +134,11 @@ test("an error whose class only shares its name with a declared one is not advis
   }
 });
 
+test("the first advice for an undeclared ZodError is not to declare it", async () => {
+  const { job } = await replay(z.number().safeParse("a").error, (error) => error instanceof z.ZodError);
+  assert.match(job.failure.message, /`_zod` could not be saved; catch the error inside the step's function/);
+});
+
 test("a job continues once the class is declared, also if the error has passed through an outer step", async () => {
   const { client, added, outcomeOf } = await oneJob(server);
   const handler = (errors) => async (job) => {

@@ -39,6 +39,9 @@ const MAX_MESSAGE_BYTES = 64 * 1024;
 const MAX_CODE_BYTES = 200;
 /** Follows the saved name of a class that is not the declared class of that name. */
 const NAMESAKE = " (not the declared one)";
+const CATCH_INSIDE =
+  "catch the error inside the step's function, return a value or throw a BusinessError there, " +
+  "and restart the job from that step";
 const INSPECT = Symbol.for("nodejs.util.inspect.custom");
 const { ActaError, ApiError, AttachmentError, DecryptionError, QueueFullError, TimeoutError, UnavailableError } =
   errors;
@@ -163,18 +166,15 @@ function rebuildObject(saved: SavedObject, declared: readonly ErrorClass[], halt
   Object.setPrototypeOf(error, (type ?? base).prototype as object);
   const isNamesake = name !== saved.name;
   const advice = isNamesake
-    ? "`errors` has another class of that name, so catch the error inside the step's function, return a value or " +
-      "throw a BusinessError there, and restart the job from that step"
+    ? `\`errors\` has another class of that name, so ${CATCH_INSIDE}`
     : `add \`errors: [${name}]\` to the step's options; \`jobs restart\` then continues the job`;
   for (const { key: text, isSymbol, isEnumerable: enumerable, value } of properties) {
     const key = isSymbol ? Symbol.for(text) : text;
     if (value === undefined && key === "stack") continue;
     if (value === undefined) {
+      const ifMethod = type || isNamesake ? "" : `. If \`${text}\` is a method, you can instead ${advice}`;
       guard(error, key, enumerable, () =>
-        halt(
-          `${name}, whose \`${text}\` could not be saved; ${type || isNamesake ? "" : `if that is a method, ${advice}. Otherwise `}` +
-            "read it inside the step's function, and restart the job from that step",
-        ),
+        halt(`${name}, whose \`${text}\` could not be saved; ${CATCH_INSIDE}${ifMethod}`),
       );
     } else {
       const rebuilt = fromData(value, (inner) => rebuildObject(inner, declared, halt));
