@@ -42,6 +42,8 @@ CANCELLED_PREFIX = "acta.wait:cancelled:"
 SEEN_PREFIX = "acta.wait:seen:"
 # Marks an outcome whose call has taken the id of a rolled-back one. It may be a repeat, or the next turn of a loop.
 UNDONE_PREFIX = "acta.wait:undone:"
+# The types of the lists and objects in a step's result.
+TYPES_PREFIX = "acta.wait:types:"
 
 _MAX_SHORT_BYTES = 64
 
@@ -118,6 +120,8 @@ class History:
         self.saved: dict[str, Any] | None = None
         # Whether async branches are lining up behind the one that reads them.
         self.is_being_read = False
+        # The same as the notes of types, for the transactional steps of this run.
+        self.types: dict[str, Any] = {}
         # The names of the steps that earlier runs have saved.
         self.earlier: frozenset[str] = frozenset()
         # The steps that this run has saved in transactions, in order. Only the ledger knows if those have committed.

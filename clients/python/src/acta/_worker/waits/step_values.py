@@ -22,7 +22,7 @@ from ..._model.json import encode, is_model, is_plain, is_secret, model_fields, 
 from ..._moved import FORMER_NAMES
 from .saved_sets import SavedFrozenset, SavedSet
 
-_TAG = "acta.type"
+TAG = "acta.type"
 _MICROSECOND = timedelta(microseconds=1)
 
 # A datetime is also a date, so it comes first.
@@ -69,14 +69,14 @@ def _freeze(value: Any) -> Any:
         return value
     if isinstance(value, list | tuple):
         return [_freeze(inner) for inner in value]
-    if isinstance(value, dict) and _TAG not in value and all(map(is_plain, value)):
+    if isinstance(value, dict) and TAG not in value and all(map(is_plain, value)):
         return {key: _freeze(inner) for key, inner in value.items()}
     for kind, (of, save, _) in _KINDS.items():
         if isinstance(value, of):
-            return {_TAG: kind, "value": save(value)}
+            return {TAG: kind, "value": save(value)}
     if is_secret(value) and isinstance(content := value.get_secret_value(), str | bytes):
         # Still wrapped, so that only encryption can store it.
-        return {_TAG: "secret" if isinstance(content, str) else "secret-bytes", "value": value}
+        return {TAG: "secret" if isinstance(content, str) else "secret-bytes", "value": value}
     if not isinstance(value, type):
         if is_model(value):
             return _freeze_model(value)
@@ -91,7 +91,7 @@ def thaw(saved: Any) -> Any:
         return [thaw(inner) for inner in saved]
     if not isinstance(saved, dict):
         return saved
-    kind = saved.get(_TAG)
+    kind = saved.get(TAG)
     if kind == "instance":
         return _thaw_instance(saved["class"], saved["value"])
     if kind == "model":
@@ -114,10 +114,18 @@ def class_name(kind: type) -> str:
     return f"{_SAVED_MODULES.get(kind.__module__, kind.__module__)}:{kind.__qualname__}"
 
 
+def register(kind: type) -> str:
+    """Return the name under which to save a class."""
+    _classes[name := class_name(kind)] = kind
+    return name
+
+
+def registered(name: str) -> type | None:
+    return _classes.get(name)
+
+
 def _freeze_instance(value: object, state: Any) -> dict[str, Any]:
-    name = class_name(type(value))
-    _classes[name] = type(value)
-    return {_TAG: "instance", "class": name, "value": state}
+    return {TAG: "instance", "class": register(type(value)), "value": state}
 
 
 def _freeze_model(model: Any) -> dict[str, Any]:
@@ -134,13 +142,13 @@ def _freeze_model(model: Any) -> dict[str, Any]:
             typed[name] = _field_codec(kind, name).dump(value)
         except Exception:  # It is an extra field, or its type does not describe the value.
             others[name] = _freeze(value)
-    saved = {**_freeze_instance(model, others), _TAG: "model", "typed": typed}
+    saved = {**_freeze_instance(model, others), TAG: "model", "typed": typed}
     require_same(model, thaw(snapshot(reveal(saved))))
     return saved
 
 
 def _thaw_model(saved: dict[str, Any]) -> Any:
-    kind = _class_named(saved["class"])
+    kind = class_named(saved["class"])
     if not is_model(kind):
         raise ActaError(f"a step was saved as the model {saved['class']}, which is no longer one; restart the job")
     values = {name: thaw(value) for name, value in saved["value"].items()}
@@ -162,12 +170,12 @@ def _missing_field(class_name: str, field: str) -> ActaError:
     return ActaError(f"a step was saved before {class_name} had the field {field}; give that field a default")
 
 
-def _class_named(name: str) -> Any:
+def class_named(name: str) -> Any:
     return _classes.get(name) or _classes.setdefault(name, _find_class(name))
 
 
 def _thaw_instance(name: str, state: Any) -> Any:
-    kind = _class_named(name)
+    kind = class_named(name)
     if issubclass(kind, Enum):
         return kind(_thaw_key(state))
     if is_model(kind):
@@ -193,7 +201,7 @@ def _find_class(name: str) -> type:
     while pending:
         kind = pending.pop()
         is_named = name.endswith(f":{kind.__qualname__}") and class_name(kind) == name
-        if is_named and (issubclass(kind, Enum) or is_model(kind) or dataclasses.is_dataclass(kind)):
+        if is_named and (issubclass(kind, Enum | tuple) or is_model(kind) or dataclasses.is_dataclass(kind)):
             return kind
         # A class with several bases is visited through one of them.
         children: list[type] = type.__subclasses__(kind)
