@@ -1,7 +1,6 @@
 import itertools
 import json
 from collections import Counter
-from datetime import datetime
 
 import pytest
 
@@ -159,30 +158,12 @@ def test_queue_names_follow_the_clients_rule(client, queue, prefix, kind):
 @pytest.mark.parametrize(
     ("call", "error", "message"),
     [
-        (lambda item: item.spawn("", []), ValueError, "invalid step name"),
-        (lambda item: item.spawn([{}], "s"), ValueError, "invalid step name"),
         (lambda item: item.spawn("s", [1]), TypeError, "must be a dict"),
         (lambda item: item.spawn("s", [{"amount": 1}]), TypeError, "unknown option 'amount'"),
         (lambda item: item.spawn("s", itertools.repeat({})), ValueError, "at most 5000"),
         (lambda item: item.spawn("s", [{}], queue="other/q"), ValueError, "not a kind of queue"),
         (lambda item: item.spawn("s", [{}, {"after": item}]), acta.ApiError, "not a child of the same parent"),
         (lambda item: list(item.dependencies("done")), acta.ApiError, "status"),
-        (lambda item: item.step("acta.children:1", int), ValueError, "reserved"),
-        (lambda item: item.step("acta.spawn:s", int), ValueError, "reserved"),
-        (lambda item: item.wait_signal("acta.children", step="signal"), ValueError, "reserved"),
-        (lambda item: item.wait_signal("acta.signals", step="signal"), ValueError, "reserved"),
-        (lambda item: item.wait_signal("acta.children.signals", step="signal"), ValueError, "reserved"),
-        (lambda item: item.step("acta.wait:x", int), ValueError, "reserved"),
-        (lambda item: item.step("acta.patch:x", int), ValueError, "reserved"),
-        (lambda item: item.wait_signal("no spaces", step="signal"), ValueError, "invalid signal name"),
-        (lambda item: item.wait_signal("go", -1, step="go"), ValueError, "timeout must be a non-negative"),
-        (lambda item: item.sleep(-1, step="nap"), ValueError, "duration must be a non-negative"),
-        (lambda item: item.sleep(acta.FOREVER, step="pause"), ValueError, "duration must be a finite"),
-        (lambda item: item.sleep("soon", step="pause"), ValueError, "duration must be a finite"),
-        (lambda item: item.sleep(datetime(2030, 1, 1), step="pause"), ValueError, "has no time zone"),
-        (lambda item: item.sleep(1, step=""), ValueError, "invalid step name"),
-        (lambda item: item.wait_for_children(step="x" * 201), ValueError, "invalid step name"),
-        (lambda item: item.patched("a\nb"), ValueError, "invalid patch name"),
     ],
 )
 def test_bad_input_leaves_the_item_usable(client, queue, call, error, message):

@@ -4,7 +4,7 @@ import asyncio
 import base64
 import sys
 import uuid
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from decimal import Decimal
 from functools import partial
 
@@ -38,7 +38,7 @@ TEXT = "ü🙂 ' \" \\ %s ? :p1 $1 \0"
 
 @on_every_driver
 def test_a_step_shares_the_fate_of_its_transaction(shop, finish, client):
-    receipt, receipts = {"total": Decimal("0.10"), "text": TEXT, "large": 2**70}, []
+    receipt, receipts = {"total": Decimal("0.10"), "text": TEXT, "large": 2**70, 17: ("a", 1)}, []
 
     async def scenario(item):
         with suppress(Rollback):
@@ -159,8 +159,17 @@ def test_a_failed_transaction_can_be_handled_around_a_plain_step(shop, finish):
     assert (job.failure, job.output, shop.writes) == (None, "declined", [])
 
 
+@contextmanager
+def ends_run(item, kind, match=None):
+    """Expects an error that ends the run even if it is caught, and then frees the item for the next case."""
+    with pytest.raises(kind, match=match) as raised:
+        yield raised
+    assert item._attempt.ending is raised.value
+    item._attempt.ending = None
+
+
 def test_swapped_arguments_are_refused(shop, held):
-    with psycopg.connect(shop.url) as connection, pytest.raises(TypeError, match=r"step_in\(connection, name, work\)"):
+    with psycopg.connect(shop.url) as connection, ends_run(held, TypeError, match=r"step_in\(connection, name, work\)"):
         held.step_in("charge", connection, pytest.fail)
     held.succeed()
 
@@ -239,13 +248,13 @@ def test_a_replayed_call_that_a_savepoint_has_rolled_back_does_not_count(shop, f
 
 def test_a_connection_without_a_transaction_is_refused(shop, held):
     def refused():
-        return pytest.raises(acta.ActaError, match=r"commits each statement.*transaction\.atomic")
+        return ends_run(held, acta.ActaError, match=r"commits each statement.*transaction\.atomic")
 
     async def on_asyncpg():
         async with asyncpg.create_pool(shop.url, min_size=1) as pool, pool.acquire() as connection:
             with refused():
                 await held.aio.step_in(connection, "charge", pytest.fail)
-            with pytest.raises(TypeError, match="not an engine or a pool"):
+            with ends_run(held, TypeError, match="not an engine or a pool"):
                 await held.aio.step_in(pool, "charge", pytest.fail)
 
     asyncio.run(on_asyncpg())
@@ -258,7 +267,7 @@ def test_a_connection_without_a_transaction_is_refused(shop, held):
         for given in (connection, Session(connection.engine)):
             with refused():
                 held.step_in(given, "charge", pytest.fail)
-        with pytest.raises(TypeError, match="not an engine or a pool"):
+        with ends_run(held, TypeError, match="not an engine or a pool"):
             held.step_in(connection.engine, "charge", pytest.fail)
     with databases.with_django(shop.url):
         pass
@@ -269,17 +278,17 @@ def test_a_connection_without_a_transaction_is_refused(shop, held):
 
 def test_the_wrong_form_for_a_connection_names_the_right_one(shop, held):
     async def main(blocking, of_django):
-        with pytest.raises(TypeError, match=r"use item\.step_in"):
+        with ends_run(held, TypeError, match=r"use item\.step_in"):
             await held.aio.step_in(blocking, "charge", pytest.fail)
-        with pytest.raises(TypeError, match="sync_to_async"):
+        with ends_run(held, TypeError, match="sync_to_async"):
             await held.aio.step_in(of_django, "charge", pytest.fail)
         async with databases.with_async_psycopg(shop.url) as connection:
-            with pytest.raises(TypeError, match=r"await item\.aio\.step_in"):
+            with ends_run(held, TypeError, match=r"await item\.aio\.step_in"):
                 held.step_in(connection, "charge", pytest.fail)
 
     with databases.with_psycopg(shop.url) as blocking, databases.with_django(shop.url) as of_django:
         asyncio.run(main(blocking, of_django))
-        with pytest.raises(TypeError, match=r"await item\.aio\.step_in"):
+        with ends_run(held, TypeError, match=r"await item\.aio\.step_in"):
             held.step_in(blocking, "charge", lambda: asyncio.sleep(0))
     held.succeed()
 
@@ -305,7 +314,7 @@ def test_django_runs_a_step_for_an_async_handler_on_its_thread(shop, queue, clie
 
 def test_another_database_is_refused_before_the_function_runs(held, tmp_path):
     def refusal(connection):
-        with pytest.raises(acta.ActaError) as raised:
+        with ends_run(held, acta.ActaError) as raised:
             held.step_in(connection, "charge", pytest.fail)
         connection.execute("SELECT 1")  # The transaction is unharmed.
         return str(raised.value)
@@ -326,7 +335,7 @@ def test_a_role_that_the_ledger_refuses_is_explained(shop, held):
     with psycopg.connect(shop.url) as connection:
         role = f"role_{uuid.uuid4().hex}"
         connection.execute(f"CREATE ROLE {role}; SET LOCAL ROLE {role}")
-        with pytest.raises(acta.ActaError, match=r"acta\.grant_to"):
+        with ends_run(held, acta.ActaError, match=r"acta\.grant_to"):
             held.step_in(connection, "charge", pytest.fail)
         connection.rollback()
     held.succeed()
@@ -440,9 +449,9 @@ def test_two_steps_at_once_on_one_connection_are_refused(shop, finish):
             steps = [shop.step(item, connection, name, name) for name in ("first", "second")]
             return list(map(str, await asyncio.gather(*steps, return_exceptions=True)))
 
-    first, second = finish(scenario).output
-    assert (first, shop.writes) == ("first", ["first"])
-    assert "'first' is running on the same connection" in second
+    job = finish(scenario)
+    assert (job.state, shop.writes) == ("failed", ["first"])
+    assert "'first' is running on the same connection" in job.failure.message
 
 
 @pytest.mark.parametrize("driver", ["async_psycopg", "asyncpg", "async_sqlalchemy"])

@@ -16,7 +16,7 @@ from .._model.wire import FOREVER, Duration
 from .._model.workflow import ChildCounts, JobResult, LinkStatus, Spawned
 from .._producing.producer import BaseQueue
 from .attempt import Attempt
-from .waits import async_waits, family, steps, waits
+from .waits import async_waits, family, misuse, steps, waits
 from .waits.hold import Held, hold
 from .waits.plain_step import PlainStep
 from .waits.retries import Backoff, Errors, StepOptions
@@ -92,6 +92,7 @@ class AsyncItem:
     ) -> Coroutine[Any, Any, T]: ...
     @overload
     def step(self, name: str, work: Callable[[], T], **options: Unpack[_Options]) -> Coroutine[Any, Any, T]: ...
+    @misuse.ends_run
     def step(
         self,
         name: str,
@@ -113,6 +114,7 @@ class AsyncItem:
     def step_in(
         self, connection: Any, name: str, work: Callable[[], T], **options: Unpack[_Options]
     ) -> Coroutine[Any, Any, T]: ...
+    @misuse.ends_run
     def step_in(
         self,
         connection: Any,
@@ -135,22 +137,24 @@ class AsyncItem:
         return TransactionalStep(self._attempt, connection, name, work, options, is_async=True).run_async()
 
     # A wait is created at the call and not at the `await`, because the order of the calls is part of its identity.
-    @waits.needs_name('item.aio.sleep(60, step="pause")')
+    @misuse.needs_name('item.aio.sleep(60, step="pause")')
     @_must_be_awaited
     def sleep(self, duration: datetime | Duration, *, step: str) -> Coroutine[Any, Any, None]:
         return async_waits.resolve(self._attempt, waits.Sleep(self._attempt, duration, step))
 
-    @waits.needs_name('item.aio.wait_signal("paid", step="payment")')
+    @misuse.needs_name('item.aio.wait_signal("paid", step="payment")')
     @_must_be_awaited
     def wait_signal(self, name: str, timeout: Duration = FOREVER, *, step: str) -> Coroutine[Any, Any, Any]:
         return async_waits.resolve(self._attempt, waits.SignalWait(self._attempt, name, timeout, step))
 
+    @misuse.ends_run
     @_must_be_awaited
     async def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:
         end = await self._attempt.in_thread(hold, self._attempt, until, limit)
         await self._attempt.calls.let_others_go_on()  # Other branches could not save their steps afterwards.
         raise Held(self._attempt, end, limit)
 
+    @misuse.ends_run
     @_must_be_awaited
     async def patched(self, name: str) -> bool:
         attempt = self._attempt
@@ -161,6 +165,7 @@ class AsyncItem:
         await attempt.calls.let_others_go_on()
         return bool(await async_waits.in_turn(attempt, ask))
 
+    @misuse.ends_run
     def spawn(
         self,
         step: str,
@@ -172,7 +177,7 @@ class AsyncItem:
     ) -> Coroutine[Any, Any, Spawned]:
         return Spawn(self._attempt, step, items, queue, detached, errors).run_async("item.aio.spawn")
 
-    @waits.needs_name('item.aio.wait_for_children(step="children")')
+    @misuse.needs_name('item.aio.wait_for_children(step="children")')
     @_must_be_awaited
     def wait_for_children(self, *, step: str) -> Coroutine[Any, Any, AsyncChildren]:
         async def wait_for_children(wait: waits.ChildrenWait) -> AsyncChildren:

@@ -28,7 +28,7 @@ from .._runtime.contact import current_contact
 from .async_item import AsyncItem
 from .attempt import Attempt
 from .outcome import RELEASE, failure, success
-from .waits import family, run_end, steps, waits
+from .waits import family, misuse, run_end, steps, waits
 from .waits.history import current_scope
 from .waits.hold import Held, hold
 from .waits.plain_step import PlainStep
@@ -182,6 +182,7 @@ class Item(Job):
         steps.read(self._attempt)
         return self._attempt.history.is_silent
 
+    @misuse.ends_run
     def step(
         self,
         name: str,
@@ -211,17 +212,21 @@ class Item(Job):
         has uncommitted writes, it is not saved, and the job fails for good with the code `uncommitted`.
 
         The result keeps its type, in the first run and in later ones, if it is `bytes` or a type that a payload may
-        hold and the worker has imported its class. Such a value is saved as `{"acta.type": ..., "value": ...}`. Tuples
-        come back as lists, and number keys as text. Any other raises `UnsavableResult`, which fails the job for good.
+        hold and the worker has imported its class. Such a value is saved as `{"acta.type": ..., "value": ...}`. Tuples,
+        named tuples, a dict's keys, `Counter`, `OrderedDict` and a `ZoneInfo` are kept too. So is a `defaultdict` of a
+        built-in type; with another function it becomes a dict. Other subclasses of containers become their base class,
+        unless they have their own `get` or `in`. Those, a zone with clock changes that is no `ZoneInfo`, and any other
+        value raise `UnsavableResult`, which fails the job for good.
         A set comes back as a subclass that has the same order in every run. One in a pydantic model does not, and nor
         does a copy made with `set()`, so sort those before you loop over them.
 
-        A pydantic model keeps its class, its aliased and excluded fields and its secrets, but loses private attributes
-        and `model_fields_set`. It is read back before it is saved, and raises `UnsavableResult` if it would change.
+        A pydantic model keeps its class, its aliased and excluded fields, its secrets and `model_fields_set`, but loses
+        private attributes. It is read back before it is saved, and raises `UnsavableResult` if it would change.
         """
         step = PlainStep(self._attempt, name, work, StepOptions(max_attempts, backoff, timeout, errors))
         return cast(T, step.run_async() if inspect.iscoroutinefunction(work) else step.run())
 
+    @misuse.ends_run
     def step_in(
         self,
         connection: Any,
@@ -262,22 +267,24 @@ class Item(Job):
         options = StepOptions(max_attempts, backoff, timeout, errors)
         return cast(T, TransactionalStep(self._attempt, connection, name, work, options, is_async=False).run())
 
-    @waits.needs_name('item.sleep(60, step="pause")')
+    @misuse.needs_name('item.sleep(60, step="pause")')
     def sleep(self, duration: datetime | Duration, *, step: str) -> None:
         """Give the item back for `duration`, or until a time. Its code then runs from the top and passes this call.
 
         `step` names the wait, which keeps its deadline however the code around it changes. Each call is a new wait.
 
         Every wait leaves the handler with a `BaseException`, so `finally` blocks run. Even if you catch it, the job
-        waits, and the handler starts no further step.
+        waits, and the handler starts no further step. Likewise, a wait, a step or a spawn that is called wrongly, as
+        without a name, fails the attempt even if you catch its error.
         """
         waits.Sleep(self._attempt, duration, step).run()
 
-    @waits.needs_name('item.wait_signal("paid", step="payment")')
+    @misuse.needs_name('item.wait_signal("paid", step="payment")')
     def wait_signal(self, name: str, timeout: Duration = wire.FOREVER, *, step: str) -> Any:
         """Like `sleep`, until the signal `name` arrives. Returns its payload or raises TimeoutError."""
         return waits.SignalWait(self._attempt, name, timeout, step).run()
 
+    @misuse.ends_run
     def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:
         """Let no job start under this job's limit, or its partition, until a time or for a duration of up to 31 days.
 
@@ -286,11 +293,13 @@ class Item(Job):
         """
         raise Held(self._attempt, hold(self._attempt, until, limit), limit)
 
+    @misuse.ends_run
     def patched(self, name: str) -> bool:
         """False for a job that went past this place before the call was there, else true. The answer is saved."""
         attempt = self._attempt
         return bool(waits.patched(attempt, name, steps.due_failures(attempt, attempt.history.scope)))
 
+    @misuse.ends_run
     def spawn(
         self,
         step: str,
@@ -312,7 +321,7 @@ class Item(Job):
         """
         return cast(Spawned, Spawn(self._attempt, step, items, queue, detached, errors).run())
 
-    @waits.needs_name('item.wait_for_children(step="children")')
+    @misuse.needs_name('item.wait_for_children(step="children")')
     def wait_for_children(self, *, step: str) -> family.Children:
         """Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have."""
         return family.Children(self._attempt, waits.ChildrenWait(self._attempt, step).run())

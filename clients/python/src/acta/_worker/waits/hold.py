@@ -8,6 +8,7 @@ from ..._model.errors import ApiError, LeaseLost, Suspend
 from ..._model.wire import Duration, fields, format_ms, parse_time, seconds, timestamp, to_ms
 from ..._runtime.logger import logger
 from ..attempt import Attempt
+from . import misuse
 
 
 class Held(Suspend):
@@ -32,7 +33,8 @@ class Held(Suspend):
 
 def hold(attempt: Attempt, until: datetime | Duration, limit: str | None, warns: bool = True) -> datetime:
     """Return the end of the hold, for which the job then has a pending wait."""
-    body = {"until" if isinstance(until, datetime) else "duration": timestamp("until", until)}
+    with misuse.Guard(attempt):
+        body = {"until" if isinstance(until, datetime) else "duration": timestamp("until", until)}
     try:
         end = parse_time(attempt.report("hold", **body, **fields({"limit": limit})).json()["until"])
     except ApiError as error:

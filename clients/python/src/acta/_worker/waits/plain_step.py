@@ -8,7 +8,7 @@ from typing import Any
 
 from ..attempt import Attempt
 from ..uncommitted import WriteCheck
-from . import commits, steps
+from . import commits, misuse, steps
 from .history import AWAITED_PREFIX
 from .retries import StepOptions
 from .stages import GOES_ASYNC
@@ -19,6 +19,7 @@ from .step_try import Failed, Try
 class PlainStep(StepCall):
     def __init__(self, attempt: Attempt, name: str, work: Callable[[], Any], options: StepOptions) -> None:
         super().__init__(attempt, name, options)
+        misuse.check_function(name, work)
         self._work = work
         # What the function of a blocking call has returned, until the caller awaits the step.
         self._unawaited: tuple[Try, WriteCheck, Awaitable[Any]] | None = None
@@ -56,9 +57,9 @@ class PlainStep(StepCall):
 
     def _save(self, saved_as: str, result: Any, period: str) -> None:
         attempt = self._attempt
-        value, stored = steps.prepare(attempt, saved_as, result)
+        prepared = steps.prepare(attempt, saved_as, result)
         commits.confirm_within(attempt, self._slot.id)
         if attempt.unsaved.notes:
             steps.save_unsaved(attempt, self._scope, [])
-        steps.save(attempt, saved_as, value, stored, period)
+        steps.save_result(attempt, self._slot.id, saved_as, prepared, period)
         attempt.history.last_saved = self._slot.id

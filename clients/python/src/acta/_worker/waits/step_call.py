@@ -75,7 +75,8 @@ class StepCall(ABC):
     def _pass(self, saved_as: str) -> Any:
         """Return a saved result."""
         self._history.reached.add(saved_as)
-        return steps.result_of(self._attempt, self._shown, steps.read(self._attempt)[saved_as])
+        types, _ = steps.types_note(self._attempt, self._slot.id)
+        return steps.result_of(self._attempt, self._shown, steps.read(self._attempt)[saved_as], types)
 
     async def _before_slot(self) -> None:
         self._scope.undoable.pop(self._name, None)

@@ -13,12 +13,13 @@ from ..._model.wire import job_path
 from ..attempt import Attempt
 from ..outcome import REFUSED_CODE
 from ..undecryptable import decrypt
-from . import spawn_parts
-from .history import AGAIN_PREFIX, AWAITED_PREFIX, ENTRY_PREFIX, FAILED_PREFIX, SPAWN_PREFIX, Scope
-from .step_values import freeze, thaw
+from . import spawn_parts, step_types
+from .history import AGAIN_PREFIX, AWAITED_PREFIX, ENTRY_PREFIX, FAILED_PREFIX, SPAWN_PREFIX, TYPES_PREFIX, Scope, short
+from .step_types import Facts
 from .unsaved import StepFailure
 
 T = TypeVar("T")
+E = TypeVar("E", bound=Exception)
 
 _RESERVED = (
     "sleep:",
@@ -110,7 +111,7 @@ def check_start(attempt: Attempt, scope: Scope) -> None:
         raise ActaError(f"a try of the step {scope.id!r} has ended, so it cannot start another step or a wait")
 
 
-def refuse(attempt: Attempt, scope: Scope, error: ActaError) -> ActaError:
+def refuse(attempt: Attempt, scope: Scope, error: E) -> E:
     """Keep the enclosing steps from being saved, and after a cancel the job from going on, even if this is caught."""
     if type(error) is Cancelled and attempt.cancel_requested:
         attempt.end_regardless(error)
@@ -119,7 +120,7 @@ def refuse(attempt: Attempt, scope: Scope, error: ActaError) -> ActaError:
     return error
 
 
-def end_run(attempt: Attempt, scope: Scope, error: ActaError) -> ActaError:
+def end_run(attempt: Attempt, scope: Scope, error: E) -> E:
     """For an error that a later run would not meet, so that the handler must not choose its path by it."""
     if not isinstance(error, Cancelled | LeaseLost):
         attempt.end_regardless(error)
@@ -188,12 +189,11 @@ def _raise_if(attempt: Attempt, is_cancelled: bool) -> None:
         raise attempt.cancelled()
 
 
-def prepare(attempt: Attempt, name: str, result: Any) -> tuple[Any, Any]:
-    """A step's result as later runs will read it, and as the ledger will store it."""
+def prepare(attempt: Attempt, name: str, result: Any) -> tuple[Any, Any, Facts]:
+    """A step's result as later runs will read it and as the ledger will store it, and its types."""
     cipher = attempt.cipher
     try:
-        value = freeze(result, encrypts=cipher.encrypts)
-        thaw(value)
+        value, types = step_types.dump(result, cipher.encrypts)
     except Exception as error:  # A model's own validators run here.
         if cipher.encrypts and not isinstance(error, TypeError):
             raise UnsavableResult(describe_encrypted(_unsavable(name), error)) from None
@@ -203,7 +203,28 @@ def prepare(attempt: Attempt, name: str, result: Any) -> tuple[Any, Any]:
             value = cipher.decrypt(value)  # If it is an envelope already, match what later runs will get.
         except Undecryptable as error:
             raise refusal(name, error) from error
-    return value, _encrypt(attempt, name, value)
+    return value, _encrypt(attempt, name, value), types
+
+
+def types_note(attempt: Attempt, step: str) -> tuple[Facts, str]:
+    """The types of a step's result, and the name under which to save others.
+
+    A note cannot be changed, and may outlast its result, as after a crash or a restart. So the last one counts.
+    """
+    saved, types, number = read(attempt), {}, 1
+    while (name := f"{TYPES_PREFIX}{number}:{short(step)}") in saved:
+        types, number = saved[name], number + 1
+    return types, name
+
+
+def save_result(attempt: Attempt, step: str, saved_as: str, prepared: tuple[Any, Any, Facts], period: str) -> None:
+    """The types come first, so that no run finds the result without them."""
+    value, stored, types = prepared
+    with attempt.history.lock:
+        noted, note = types_note(attempt, step)
+        if types != noted and saved_as not in read(attempt):
+            _post(attempt, note, types, types)
+        save(attempt, saved_as, value, stored, period)
 
 
 def _encrypt(attempt: Attempt, name: str, value: Any) -> Any:
@@ -225,10 +246,10 @@ def _unsavable(name: str) -> str:
     return f"the {what} of the step {name.removeprefix(AWAITED_PREFIX).removeprefix(FAILED_PREFIX)!r} cannot be saved"
 
 
-def result_of(attempt: Attempt, name: str, value: Any) -> Any:
+def result_of(attempt: Attempt, name: str, value: Any, types: Facts) -> Any:
     """What a step's saved `value` stands for."""
     try:
-        return thaw(value)
+        return step_types.load(value, types)
     except ValueError as error:
         if attempt.cipher.encrypts:
             raise ValueError(describe_encrypted(f"the step {name!r} no longer fits its type", error)) from None

@@ -8,14 +8,14 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, TypeVar, cast
 
-from ..._model.errors import ActaError, LeaseLost, Unavailable, UnsavableResult
+from ..._model.errors import ActaError, LeaseLost, UnsavableResult
 from ..._transaction.connection import Driver
 from ..._transaction.savepoints import NoTransaction, Savepoint, TransactionEnded, savepoint_on
 from ..._transaction.staging import Statements
 from ..._transaction.step_record import CancelRequested, StepRecord, StepRefused, UnknownJob
 from ..attempt import Attempt
 from ..uncommitted import TransactionalWork
-from . import commits, steps
+from . import commits, misuse, steps
 from .history import UNDONE_PREFIX, History
 from .retries import StepOptions
 from .step_call import StepCall
@@ -53,6 +53,7 @@ class TransactionalStep(StepCall):
         if isinstance(connection, str):
             raise TypeError("the connection comes first, and then the step's name: step_in(connection, name, work)")
         super().__init__(attempt, name, options)
+        misuse.check_function(name, work)
         self._work = work
         self._driver = driver = Driver(connection)
         if not is_async and (driver.is_async or inspect.iscoroutinefunction(work)):
@@ -110,7 +111,8 @@ class TransactionalStep(StepCall):
         try:
             return await (self._attempt.calls.run_in_turn(look_up) if self.is_async else look_up())
         except NoTransaction as error:
-            raise self._new_record(step).problem(_NO_TRANSACTION) from error.__cause__
+            problem = self._new_record(step).problem(_NO_TRANSACTION)
+            raise steps.end_run(self._attempt, self._scope, problem) from error.__cause__
         except Exception as error:
             if not isinstance(error, LeaseLost):  # The first run did not meet it.
                 self._attempt.end_regardless(error)
@@ -131,7 +133,7 @@ class TransactionalStep(StepCall):
             has_survived = await self._end()
         if not isinstance(outcome, Failed):
             self._scope.undoable.setdefault(self._name, []).append((self._slot, None))
-            return steps.result_of(self._attempt, self._name, outcome)
+            return steps.result_of(self._attempt, self._name, outcome, self._history.types.get(self._slot.id, {}))
         self._scope.undoable.pop(self._name, None)
         if has_survived:
             self._attempt.transactions.note_survival(outcome.error)
@@ -142,12 +144,8 @@ class TransactionalStep(StepCall):
         record = self._new_record(self._slot.id)
         try:
             is_saved, stored = await self._open(record)
-        except Unavailable as error:
+        except ActaError as error:  # The call was refused, so the handler must not go on as if it had run.
             raise steps.end_run(self._attempt, self._scope, error) from error.__cause__
-        except ActaError:
-            if self._try is None:  # The call was refused, so it does not count.
-                self._history.count(self._scope, self._name, by=-1)
-            raise
         except Exception as error:
             self._history.drop_unconfirmed(self._slot.id)
             return Failed(error)
@@ -187,7 +185,7 @@ class TransactionalStep(StepCall):
     async def _save(self, record: StepRecord, this: Try, result: Any) -> Any:
         attempt, step, savepoint = self._attempt, self._slot.id, cast(Savepoint, self._savepoint)
         await savepoint.flush()
-        value, stored = steps.prepare(attempt, step, result)
+        value, stored, types = steps.prepare(attempt, step, result)
         attempt.unsaved.drop_inside(this.scope)
         if step in self._history.unconfirmed_within:  # Those are on other connections.
             await self._request(commits.confirm_within, attempt, step)
@@ -195,7 +193,11 @@ class TransactionalStep(StepCall):
             await self._request(steps.save_unsaved, attempt, self._scope, [])
         transaction = await self._execute(record.save(stored))
         if self._slot.is_undone:
-            await self._save_note(UNDONE_PREFIX + step)
+            await self._save_note(UNDONE_PREFIX + step, True)
+        noted, note = steps.types_note(attempt, step)
+        if types != noted:
+            await self._save_note(note, types)
+        self._history.types[step] = types
         self._may_have_written = False
         await savepoint.release()
         self._saved.append((self._history, step, transaction))
@@ -207,12 +209,12 @@ class TransactionalStep(StepCall):
             attempt.calls.expect_commit(savepoint.is_transaction_open)
         return value
 
-    async def _save_note(self, name: str) -> None:
+    async def _save_note(self, name: str, value: Any) -> None:
         """Inside the step's savepoint, so that the note commits or is rolled back with the step."""
         await self._execute((record := self._new_record(name)).prepare())
         is_saved, _ = await self._execute(record.begin())
         if not is_saved:
-            await self._execute(record.save(True))
+            await self._execute(record.save(value))
 
     async def _end(self) -> bool:
         """Undo a step that is not saved, and leave the connection to the next. Returns whether that still works."""

@@ -64,6 +64,10 @@ class Unsaved:
         if failure in self.failures:
             self.failures.remove(failure)
 
+    def is_failure(self, error: BaseException) -> bool:
+        """Whether a step or a spawn has failed with this very error."""
+        return any(failure.error is error for failure in self._raised)
+
     def behind(self, error: BaseException) -> list[StepFailure]:
         """The failures that are this error or have caused it, inner steps first."""
         ids = set(map(id, causes(error))) if self._raised else ()

@@ -9,11 +9,10 @@ import math
 import re
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import datetime
-from functools import wraps
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any, Generic, TypeVar
 from weakref import ref
 
 from ..._hooks import tracing
@@ -34,35 +33,16 @@ from ..._model.workflow import ChildCounts
 from ..._runtime.clock import monotonic
 from ..._runtime.threads import current_runner
 from ..attempt import Attempt
-from . import commits, races, steps
+from . import commits, misuse, races, steps
 from .family import Covered
 from .history import CANCELLED_PREFIX, LOST_PREFIX, SEEN_PREFIX, short
 from .unsaved import StepFailure
 
-P = ParamSpec("P")
 T = TypeVar("T")
 
 _MIN_POLL_INTERVAL = 0.1
 _MAX_POLL_INTERVAL = 10.0
 _UNNAMED = {"sleep": re.compile(r"sleep:\d+"), "signal": re.compile(r"acta\.wait:until:\d+:[^:]+:(in .*)?")}
-
-
-def needs_name(example: str) -> Callable[[Callable[P, T]], Callable[P, T]]:
-    """Python's own error for the missing argument would not show the fix."""
-
-    def decorate(method: Callable[P, T]) -> Callable[P, T]:
-        @wraps(method)
-        def call(*arguments: P.args, **options: P.kwargs) -> T:
-            if options.get("step") is None:
-                raise TypeError(
-                    f"every wait needs a name, as in `{example}`; "
-                    "jobs in flight keep their deadlines and signals when you add it"
-                )
-            return method(*arguments, **options)
-
-        return call
-
-    return decorate
 
 
 class Wait(ABC, Generic[T]):
@@ -163,7 +143,8 @@ class Wait(ABC, Generic[T]):
 
     def _ask(self) -> dict[str, Any]:
         asked_at_ns = time.time_ns()
-        answer = steps.ask(self._attempt, self.kind, call=self._call, **self._question())
+        with misuse.Guard(self._attempt):
+            answer = steps.ask(self._attempt, self.kind, call=self._call, **self._question())
         if answer.get("isNew"):
             self._history.note_news()
             if reached := answer.get("reached"):
@@ -334,7 +315,8 @@ class ChildrenWait(Wait[Covered]):
 
 def patched(attempt: Attempt, name: str, failures: list[StepFailure], *, is_last_look: bool = True) -> bool | None:
     """Return None instead of a "no" that is not saved yet, unless `is_last_look`. The caller then asks again."""
-    steps.check_text(name, "patch")
+    with misuse.Guard(attempt):
+        steps.check_text(name, "patch")
     steps.check_start(attempt, attempt.history.scope)
     steps.read(attempt)
     history, key = attempt.history, f"patch:1::{short(name)}"
