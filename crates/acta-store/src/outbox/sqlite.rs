@@ -154,6 +154,8 @@ impl Inner {
         )?;
         db.busy_timeout(BUSY_TIMEOUT)?;
         db.pragma_update(None, "cache_size", CACHE_KIB)?;
+        // Erasing a job cannot reach the row that has carried it.
+        db.pragma_update(None, "secure_delete", true)?;
         let journal: String = db.pragma_query_value(None, "journal_mode", |row| row.get(0))?;
         if journal == "wal" {
             // Losing the relay's writes in a power failure is safe, because the ledger deduplicates deliveries.

@@ -29,11 +29,11 @@ pub(super) fn wipe(path: &Path) -> Result<()> {
         turn.take(|| db.raw.execute_batch("PRAGMA temp_store = file; VACUUM").map_err(|error| db.fault(&error)))?;
     }
     let why = if !wal::empty(&db, &turn)? {
-        "a long reader keeps it in the files; once that has ended, run `PRAGMA wal_checkpoint(TRUNCATE)`"
+        "a long reader keeps old pages in the files; once that has ended, run `PRAGMA wal_checkpoint(TRUNCATE)`"
     } else if !may_rewrite {
         "fragments may remain, because the file is large or has the application's tables; run `VACUUM` at a quiet time"
     } else {
         return Ok(());
     };
-    Err(Error::Unavailable { place: path.display().to_string(), why: why.into() })
+    Err(Error::conflict(format!("{}: {why}", path.display())))
 }

@@ -74,3 +74,31 @@ fn an_erased_payload_is_gone_from_sqlites_files() {
         assert!(!has(&format!("group-{group}-secret")), "{group}");
     }
 }
+
+#[test]
+fn an_erasure_fails_if_a_reader_keeps_the_payload_on_the_disk() {
+    let fixture = Fixture::on("sqlite");
+    let server = Served::start(&fixture, &[]);
+    let id = fixture.ok("jobs add --queue plain/mail --payload 4711");
+    fixture.ok(&format!("jobs cancel {}", id.trim()));
+    let reader = rusqlite::Connection::open(fixture.path().join("root/acta.db")).unwrap();
+    reader.execute_batch("BEGIN; SELECT count(*) FROM sqlite_schema").unwrap();
+    let erased = fixture.run(&["--server", &server.url, "jobs", "erase", id.trim(), "--yes"]);
+    assert!(erased.code == Some(5) && erased.err.contains("PRAGMA wal_checkpoint(TRUNCATE)"), "{erased:?}");
+    assert!(erased.out.contains("erased") && fixture.jobs().is_empty(), "{erased:?}");
+}
+
+#[test]
+fn a_relayed_payload_is_gone_from_a_sqlite_outbox() {
+    let fixture = Fixture::on("sqlite");
+    let path = fixture.path().join("shop.db");
+    let insert = format!(
+        "INSERT INTO acta_outbox (namespace, payload) VALUES ('plain/mail', '\"{}\"')",
+        "secret ".repeat(2_000)
+    );
+    let ddl = fixture.ok("outbox ddl --for sqlite");
+    rusqlite::Connection::open(&path).unwrap().execute_batch(&format!("{ddl}; {insert}")).unwrap();
+    fixture.ok("outbox relay --source sqlite:shop.db --until-idle");
+    assert_eq!(fixture.jobs().len(), 1);
+    assert!(!String::from_utf8_lossy(&std::fs::read(path).unwrap()).contains("secret"));
+}

@@ -13,7 +13,8 @@ use acta_core::{Error, JobId, Namespace, Result};
 use super::alerts::notifications;
 use super::jobs::actions::{complete, is_fault, midway};
 use super::queue::failure_queues::if_handler_is_gone;
-use super::{BATCH, JobView, Jobs, Target};
+use super::{BATCH, CallerOps, JobView, Jobs, Target};
+use crate::access::grants::{Right, Scope};
 use crate::maintenance::purge_step;
 pub use finding::{Erasure, Match};
 
@@ -24,9 +25,28 @@ impl Jobs {
         self.apply(id, Amendment::Erase).await
     }
 
-    /// Erases jobs, and reports each as soon as it is gone. A job can be erased only after the jobs that need it, so
-    /// refused ones are retried in reverse order for as long as that helps. Refusals are reported last.
+    /// Erases jobs, reports each as soon as it is gone, and then wipes their remains from the disk.
     pub(super) async fn erase_all<E: From<Error>>(
+        &self,
+        targets: &[Target],
+        mut report: impl FnMut(&JobId, Result<Operated>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut erased = None;
+        let note = |id: &JobId, result: Result<Operated>| {
+            if erased.is_none() && result.is_ok() {
+                erased = targets.iter().find(|target| target.id == *id);
+            }
+            report(id, result)
+        };
+        let result = self.erase_in_order(targets, note).await;
+        let Some(Target { namespace, .. }) = erased else { return result };
+        let wiped = self.ledger.perform().wipe(namespace.clone()).await;
+        result.and(wiped.map_err(E::from))
+    }
+
+    /// A job can be erased only after the jobs that need it, so refused ones are retried in reverse order for as long as
+    /// that helps. Refusals are reported last.
+    async fn erase_in_order<E: From<Error>>(
         &self,
         targets: &[Target],
         mut report: impl FnMut(&JobId, Result<Operated>) -> Result<(), E>,
@@ -71,9 +91,6 @@ impl Jobs {
         Box::pin(self.ledger.queue_at(queue).erase_conflicts(&gone.collect())).await?;
         let mut erased = erased.into_iter();
         while purge_step(&**self.ledger.store()).await? {}
-        if let Err(error) = self.ledger.store().wipe_deleted().await {
-            tracing::warn!(%error, "erased data may still be on the disk");
-        }
         Ok(ids.iter().filter_map(|id| refusals.get(id).cloned().map(Err).or_else(|| erased.next())).collect())
     }
 
@@ -129,5 +146,14 @@ impl Jobs {
         let erased = erased.into_iter().filter_map(|id| jobs.get(id)).collect::<Vec<_>>();
         Box::pin(self.erase_alerts(queue, &erased)).await?;
         Ok(all)
+    }
+}
+
+impl CallerOps<'_> {
+    /// Removes the remains of erased jobs from the whole ledger's files. The caller has erased some of `queue`.
+    pub(crate) async fn wipe(&self, queue: Namespace) -> Result<()> {
+        self.rights.require(Right::Operate, Scope::Queue(&queue))?;
+        let incomplete = |error| Error::conflict(format!("the jobs are erased, but may still be on the disk: {error}"));
+        self.ledger.store().wipe_deleted().await.map_err(incomplete)
     }
 }

@@ -228,6 +228,9 @@ impl Jobs {
         let sent = self.encrypted(id, &action).await?;
         let result =
             self.ledger.perform().operate(found.namespace.clone(), vec![found.id().clone()], sent).await?.pop();
+        if action == Amendment::Erase.into() && matches!(result, Some(Ok(_))) {
+            self.ledger.perform().wipe(found.namespace.clone()).await?;
+        }
         self.pass_on(&action).await;
         result.unwrap_or_else(|| Err(Error::not_found("job", id.as_str())))
     }

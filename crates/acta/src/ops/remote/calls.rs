@@ -39,6 +39,7 @@ calls! {
         Mapping: mapping(queue: Namespace) -> Option<ImportMapping>;
         RememberMapping: remember_mapping(queue: Namespace, mapping: ImportMapping) -> ();
         Operate: operate(queue: Namespace, ids: Vec<JobId>, action: JobAction) -> Vec<Result<Operated>>;
+        Wipe: wipe(queue: Namespace) -> ();
         Retry: retry(id: JobId) -> BulkOutcome;
         Hold: hold(queue: Namespace, lane: Option<Label>, paused: bool) -> ();
         HoldRobot: hold_robot(queue: Namespace, robot: Label, paused: bool) -> ();
