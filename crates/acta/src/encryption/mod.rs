@@ -61,13 +61,19 @@ impl Encryption {
         Self::without_keys()
     }
 
-    /// With the keys in `ACTA_ENCRYPTION_KEYS`, if that is set.
+    /// With the keys in `ACTA_ENCRYPTION_KEYS`, if that is set. A worker with keys sets the other variable for its programs.
     pub(crate) fn from_environment() -> Result<Self> {
         let variable = |name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
-        let Some(keys) = variable("ACTA_ENCRYPTION_KEYS") else { return Ok(Self::off()) };
-        let encryption =
-            Self::new(&keys).map_err(|error| Error::misconfigured("ACTA_ENCRYPTION_KEYS", error.to_string()))?;
-        let readable = variable("ACTA_ENCRYPTION_READABLE").unwrap_or_default();
+        let misconfigured = |why: String| Error::misconfigured("ACTA_ENCRYPTION_KEYS", why);
+        let (keys, readable) = match (variable("ACTA_ENCRYPTION_KEYS"), variable("ACTA_ENCRYPTION_READABLE")) {
+            (Some(keys), readable) => (keys, readable.unwrap_or_default()),
+            (None, None) => return Ok(Self::off()),
+            (None, Some(_)) => {
+                let why = "is not set, although ACTA_ENCRYPTION_READABLE is; set it, or add it to the jobdef's passEnv";
+                return Ok(Self::refusing(misconfigured(why.into())));
+            }
+        };
+        let encryption = Self::new(&keys).map_err(|error| misconfigured(error.to_string()))?;
         readable.split_terminator(',').try_fold(encryption, |encryption, pointer| encryption.readable(pointer.trim()))
     }
 
@@ -203,18 +209,20 @@ mod tests {
     #[tokio::test]
     async fn a_ledger_over_any_store_follows_the_environment() {
         const KEY: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
-        let Ok(keys) = std::env::var("ACTA_ENCRYPTION_KEYS") else {
-            for keys in [KEY, "malformed"] {
+        let [keys, readable] = ["ACTA_ENCRYPTION_KEYS", "ACTA_ENCRYPTION_READABLE"];
+        if std::env::var(keys).or_else(|_| std::env::var(readable)).is_err() {
+            for (name, value) in [(keys, KEY), (keys, "malformed"), (readable, "")] {
                 let mut itself = std::process::Command::new(std::env::current_exe().unwrap());
-                let ended = itself.arg("over_any_store").env("ACTA_ENCRYPTION_KEYS", keys).output().unwrap();
+                let ended = itself.arg("over_any_store").env(name, value).output().unwrap();
                 assert!(String::from_utf8_lossy(&ended.stdout).contains("ok. 1 passed"), "{ended:?}");
             }
             return;
-        };
+        }
+        let has_key = std::env::var(keys).is_ok_and(|keys| keys == KEY);
         let ledger = crate::Ledger::over(acta_store::internal::memory_store(Arc::new(acta_core::SystemClock)));
         let mut payload = Json::new("1").unwrap();
         let outcome = ledger.encryption().encrypt_payload(&mut payload);
-        assert_eq!((outcome.is_ok(), Envelope::of(&payload).is_some()), (keys == KEY, keys == KEY));
+        assert_eq!((outcome.is_ok(), Envelope::of(&payload).is_some()), (has_key, has_key));
     }
 
     #[test]
