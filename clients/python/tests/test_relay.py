@@ -130,7 +130,7 @@ def test_a_client_that_only_writes_to_an_outbox_keeps_its_ledger(shop, tmp_path,
         try:
             add(queue)
         except acta.ApiError as error:
-            return (error.status, error.code) == (424, "misconfigured")
+            return (error.status, error.code) == (424, "other-ledger")
 
     # The second client sends no announcement of its own.
     queues = [acta.Client().queue("plain/q") for _ in range(2)]

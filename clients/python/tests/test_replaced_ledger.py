@@ -60,7 +60,7 @@ def ledger(request, tmp_path, monkeypatch):
 def assert_refused(call):
     with pytest.raises(acta.ApiError) as refusal:
         call()
-    assert (refusal.value.status, refusal.value.code) == (424, "misconfigured")
+    assert (refusal.value.status, refusal.value.code) == (424, "other-ledger")
 
 
 def test_only_a_new_client_gets_a_new_ledger(ledger, tmp_path):
@@ -112,7 +112,7 @@ def test_an_isolated_handler_keeps_its_workers_ledger(tmp_path):
     done = subprocess.run(
         [sys.executable, "app.py"], cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=TIMEOUT
     )
-    assert (done.stdout, done.returncode) == ("misconfigured\n", 1), done.stderr
+    assert (done.stdout, done.returncode) == ("other-ledger\n", 1), done.stderr
     assert not (tmp_path / "acta.db").exists()
 
 

@@ -120,7 +120,7 @@ type Of<Input, Result = unknown> = JobDefinition<Input, Result, unknown>;
 /**
  * A connection to a ledger. Make one and share it. It does not keep an idle process alive.
  *
- * If the ledger that it has used is deleted or replaced, its calls reject with an `ApiError` of the code `misconfigured`.
+ * If the ledger that it has used is deleted or replaced, its calls reject with an `ApiError` of the code `other-ledger`.
  */
 export class Client {
   readonly #http: Http;

@@ -9,7 +9,7 @@ import { startProxy } from "./proxy.mjs";
 import { served } from "./served.mjs";
 import { eventually, fixture, gate, node, start, test } from "./support.mjs";
 
-const MISCONFIGURED = { name: "ApiError", status: 424, code: "misconfigured" };
+const OTHER_LEDGER = { name: "ApiError", status: 424, code: "other-ledger" };
 
 function empty(folder) {
   for (const name of readdirSync(folder)) rmSync(join(folder, name), { recursive: true });
@@ -34,7 +34,7 @@ for (const isReplaced of [false, true]) {
     assert.ok(!existsSync(join(folder, "acta.db")));
     script.tell();
     await script.ended;
-    assert.equal(script.stdout, "added\nmisconfigured alone\nadded misconfigured\n");
+    assert.equal(script.stdout, "added\nother-ledger alone\nadded other-ledger\n");
   });
 }
 
@@ -49,7 +49,7 @@ test("a worker stops when its file is deleted", async (context) => {
   await script.prints("idle");
   empty(folder);
   await script.ended;
-  assert.deepEqual([script.stdout, readdirSync(folder)], ["idle\nmisconfigured\n", []]);
+  assert.deepEqual([script.stdout, readdirSync(folder)], ["idle\nother-ledger\n", []]);
 });
 
 test("a server that comes back with another ledger refuses a producer, and stops its workers", async (context) => {
@@ -58,15 +58,15 @@ test("a server that comes back with another ledger refuses a producer, and stops
   const replaced = gate();
   await queue.enqueue();
   let hasStarted = false;
-  const busy = assert.rejects(worker(() => ((hasStarted = true), replaced.opened)).run(), MISCONFIGURED);
+  const busy = assert.rejects(worker(() => ((hasStarted = true), replaced.opened)).run(), OTHER_LEDGER);
   await eventually(() => hasStarted);
-  const idle = assert.rejects(worker(() => {}).run(), MISCONFIGURED);
+  const idle = assert.rejects(worker(() => {}).run(), OTHER_LEDGER);
   await server.stop();
   empty(server.root);
   await server.start();
   replaced.open();
-  await assert.rejects(queue.enqueue(), MISCONFIGURED);
-  await assert.rejects(client.schedules(), MISCONFIGURED);
+  await assert.rejects(queue.enqueue(), OTHER_LEDGER);
+  await assert.rejects(client.schedules(), OTHER_LEDGER);
   await Promise.all([busy, idle]);
   await fixture(server).queue.enqueue();
 });

@@ -41,10 +41,12 @@ pub(crate) fn expected(headers: &HeaderMap) -> Option<&str> {
 
 /// Refuses a request for another ledger. Returns the id if the client has asked for it.
 pub(crate) async fn check(app: &App, headers: &HeaderMap) -> Result<Option<HeaderValue>, Problem> {
-    if !headers.contains_key(HEADER) {
-        return Ok(None);
-    }
-    match (app.ledger_id.get(&app.ledger).await, expected(headers)) {
+    if headers.contains_key(HEADER) { require(app, expected(headers)).await } else { Ok(None) }
+}
+
+/// Returns the ledger's id, unless the client expects another.
+pub(crate) async fn require(app: &App, expected: Option<&str>) -> Result<Option<HeaderValue>, Problem> {
+    match (app.ledger_id.get(&app.ledger).await, expected) {
         (Ok(id), Some(expected)) if id != expected => Err(replaced()),
         (Ok(id), _) => Ok(HeaderValue::from_str(&id).ok()),
         (Err(error), Some(_)) => Err(error.into()),
@@ -56,5 +58,5 @@ pub(crate) async fn check(app: &App, headers: &HeaderMap) -> Result<Option<Heade
 pub(crate) fn replaced() -> Problem {
     let detail = "the ledger that this client has used was deleted or replaced, with its jobs and keys; put it back, or \
         restart the application to go on without them";
-    Problem::new(StatusCode::FAILED_DEPENDENCY, detail)
+    Problem::new(StatusCode::FAILED_DEPENDENCY, detail).coded("other-ledger")
 }

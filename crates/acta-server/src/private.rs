@@ -9,8 +9,9 @@ use acta_core::{Error, Result};
 use acta_store::Address;
 use axum::Router;
 use axum::extract::{FromRequest as _, Request, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tower_service::Service;
@@ -23,10 +24,29 @@ use crate::problem::Problem;
 /// How long a request waits for the ledger to open. A client gives up on a silent server soon after that.
 const OPEN_WAIT: Duration = Duration::from_secs(8);
 
+#[derive(Clone)]
 struct Open {
     ledger: Arc<PrivateLedger>,
     app: Arc<App>,
     api: Router,
+}
+
+impl Open {
+    /// Has the outbox relayed to this ledger, unless the client expects another. Returns the ledger's id.
+    async fn announce(&self, NotedOutbox { file, ledger }: NotedOutbox) -> Result<Option<HeaderValue>, Problem> {
+        let id = identity::require(&self.app, ledger.as_deref()).await?;
+        self.ledger.outboxes().announce(file).await?;
+        Ok(id)
+    }
+}
+
+/// An outbox that a client has written to.
+#[derive(Clone, Debug, Deserialize)]
+pub struct NotedOutbox {
+    #[serde(flatten)]
+    file: OutboxFile,
+    /// The id of the ledger that the client has used.
+    ledger: Option<String>,
 }
 
 /// What a client has asked its server for.
@@ -87,14 +107,17 @@ impl PrivateServer {
     pub async fn run(
         self: &Arc<Self>,
         end_programs: impl Future<Output = ()>,
-        noted: impl FnOnce() -> Vec<OutboxFile>,
+        noted: impl FnOnce() -> Vec<NotedOutbox>,
     ) -> Result<()> {
         let noted = std::cell::LazyCell::new(noted);
         self.shutdown.run_until_cancelled(self.has_opened.cancelled()).await;
-        if self.open.get().is_none() && !noted.is_empty() {
+        if self.open.get().is_none()
+            && let Some(last) = noted.last()
+            && !self.is_gone(last.ledger.as_deref()).await
+        {
             self.attempts.get(Duration::ZERO, self.try_open()).await?;
         }
-        let Some(Open { ledger, app, .. }) = self.open.get() else { return Ok(()) };
+        let Some(open @ Open { ledger, app, .. }) = self.open.get() else { return Ok(()) };
         let reported = async {
             self.shutdown.cancelled().await;
             if ledger.has_workers() {
@@ -104,14 +127,20 @@ impl PrivateServer {
             if let Err(error) = ledger.report_deaths().await {
                 tracing::warn!(%error, "could not take back the jobs of the process that has ended");
             }
-            for file in noted.iter() {
-                if let Err(error) = ledger.outboxes().announce(file.clone()).await {
+            for outbox in noted.iter() {
+                if let Err(Problem { detail: error, .. }) = open.announce(outbox.clone()).await {
                     tracing::warn!(%error, "could not announce an outbox of the process that has ended");
                 }
             }
             ledger.outboxes().end().await;
         };
         self.is_stale.run_until_cancelled(Box::pin(ledger.run(reported))).await.unwrap_or_else(|| ledger.check())
+    }
+
+    /// Whether opening would create an empty ledger in the place of the one that the client has used.
+    async fn is_gone(&self, expected: Option<&str>) -> bool {
+        let (None, Ok(setup), Some(_)) = (self.open.get(), &self.setup, expected) else { return false };
+        timeout(OPEN_WAIT, setup.address.exists()).await == Ok(Ok(false))
     }
 
     async fn opened(self: &Arc<Self>) -> Result<&Open, Problem> {
@@ -152,20 +181,19 @@ async fn answer(State(server): State<Arc<PrivateServer>>, request: Request) -> R
     if header(request.headers(), "authorization").map(sha256).as_ref() != Some(&server.authorization) {
         return Err(Problem::new(StatusCode::UNAUTHORIZED, "this server is private to the process that started it"));
     }
-    // Opening would create an empty ledger in the place of the one that the client has used.
-    if let (None, Ok(setup), Some(_)) = (server.open.get(), &server.setup, identity::expected(request.headers()))
-        && timeout(OPEN_WAIT, setup.address.exists()).await == Ok(Ok(false))
-    {
+    if server.is_gone(identity::expected(request.headers())).await {
         return Err(identity::replaced());
     }
     let open = server.opened().await?;
     open.ledger.check().inspect_err(|_| server.is_stale.cancel())?;
     if request.uri().path() == "/private/outbox" {
+        let ledger = identity::expected(request.headers()).map(String::from);
         let Body(file) = Body::<OutboxFile>::from_request(request, &open.app).await?;
         // It outlives a caller that hangs up, whose own transaction may be locking the ledger.
-        let ledger = Arc::clone(&open.ledger);
-        tokio::spawn(async move { ledger.outboxes().announce(file).await }).await.map_err(Problem::internal)??;
-        return Ok(StatusCode::NO_CONTENT.into_response());
+        let open = open.clone();
+        let announced = tokio::spawn(async move { open.announce(NotedOutbox { file, ledger }).await });
+        let id = announced.await.map_err(Problem::internal)??;
+        return Ok((StatusCode::NO_CONTENT, id.map(|id| [(identity::HEADER, id)]), ()).into_response());
     }
     Ok(open.api.clone().call(request).await.into_response())
 }

@@ -89,6 +89,10 @@ impl Problem {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "the request failed; see the server's log")
     }
 
+    pub(crate) fn coded(self, code: &'static str) -> Self {
+        Self { code, ..self }
+    }
+
     pub(crate) fn caused_by(self, cause: Option<&'static str>) -> Self {
         Self { cause, ..self }
     }

@@ -2,8 +2,8 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use acta::Ledger;
@@ -18,6 +18,7 @@ use crate::exit::{CliError, Exit};
 use crate::{http, owner_secret};
 
 const TOKEN_VARIABLE: &str = "ACTA_TOKEN";
+const LEDGER_HEADER: &str = "acta-ledger";
 /// Bounds the memory that a wrong address can cost. A page of jobs is far smaller.
 const MAX_ANSWER_BYTES: u64 = 512 << 20;
 
@@ -61,7 +62,7 @@ impl ServerSettings {
             static WARNED: std::sync::Once = std::sync::Once::new();
             WARNED.call_once(|| tracing::warn!("the token goes to {} unencrypted; use https", self.url));
         }
-        let agent = http::agent(&url, self.ca_file.as_deref(), self.patience)?;
+        let pool = Mutex::new((authorization.clone(), http::agent(&url, self.ca_file.as_deref(), self.patience)?));
         // A token can report only its own workers.
         let credentials = authorization.as_ref().and_then(|value| value.to_str().ok());
         let place = format!("{} {}", self.url, credentials.unwrap_or_default());
@@ -69,7 +70,9 @@ impl ServerSettings {
             place: self.url.clone(),
             url,
             authorization,
-            agent,
+            ca_file: self.ca_file.clone(),
+            pool,
+            ledger_id: OnceLock::new(),
             has_answered: false.into(),
         }));
         Ok(remote::connect(Box::new(connection), clock, self.patience, worker).at(&place))
@@ -125,7 +128,11 @@ struct Endpoint {
     place: String,
     url: Uri,
     authorization: Option<HeaderValue>,
-    agent: Agent,
+    ca_file: Option<PathBuf>,
+    /// The open connections, and the credentials for which they were opened.
+    pool: Mutex<(Option<HeaderValue>, Agent)>,
+    /// The server refuses a request that names another ledger than its own.
+    ledger_id: OnceLock<HeaderValue>,
     has_answered: AtomicBool,
 }
 
@@ -146,11 +153,21 @@ impl Transport for Connection {
 }
 
 impl Endpoint {
+    /// A connection from before this user's server started may lead to someone else, and must not carry its secret.
+    fn agent(&self, authorization: Option<&HeaderValue>) -> Result<Agent> {
+        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        if pool.0.as_ref() != authorization {
+            *pool = (authorization.cloned(), http::agent(&self.url, self.ca_file.as_deref(), DOWNLOAD_TIMEOUT)?);
+        }
+        Ok(pool.1.clone())
+    }
+
     fn post(&self, message: &[u8], timeout: Duration) -> Result<Vec<u8>, Undelivered> {
         let (url, authorization) = or_owners(&self.url, self.authorization.clone());
-        let mut request = self
-            .agent
+        let agent = self.agent(authorization.as_ref()).map_err(|error| Undelivered::NotSent(error.to_string()))?;
+        let mut request = agent
             .post(url)
+            .header(LEDGER_HEADER, self.ledger_id.get().cloned().unwrap_or(HeaderValue::from_static("unknown")))
             .config()
             .timeout_send_body(Some(timeout))
             .timeout_recv_response(Some(timeout))
@@ -160,6 +177,9 @@ impl Endpoint {
             request = request.header("authorization", authorization);
         }
         let response = request.content_type(remote::MEDIA_TYPE).send(message).map_err(|error| self.failure(&error))?;
+        if let Some(id) = response.headers().get(LEDGER_HEADER) {
+            self.ledger_id.get_or_init(|| id.clone());
+        }
         let (status, mut body) = (response.status(), response.into_body());
         let is_answer = status == StatusCode::OK && body.mime_type() == Some(remote::MEDIA_TYPE);
         let bytes = body.with_config().limit(MAX_ANSWER_BYTES).read_to_vec();
@@ -188,6 +208,7 @@ impl Endpoint {
                 forbidden("the token is unknown, revoked or expired; `orchestrator tokens create` makes another")
             }
             403 if detail.is_some() => forbidden(&why),
+            424 if detail.is_some() => Undelivered::Refused(Error::misconfigured(&self.place, why)),
             // A proxy may return this while the server restarts and it has no route.
             404 if detail.is_none() && self.has_answered.load(Ordering::Relaxed) => Undelivered::NotSent(why),
             429 => Undelivered::NotSent(why),

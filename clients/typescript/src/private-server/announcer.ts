@@ -66,7 +66,7 @@ export class Announcer {
       const told = this.channel.address();
       this.#isDue.set(body, () => !told || this.channel.address() !== told);
     } catch (error) {
-      if (this.http.ledger && isReplaced(error)) this.#refusal = { error, path, table };
+      if (error instanceof ApiError && error.code === "other-ledger") this.#refusal = { error, path, table };
       const dueAtMs = performance.now() + PAUSE_AFTER_FAILURE_MS;
       this.#isDue.set(body, () => performance.now() >= dueAtMs);
       this.http.logger.warn(
@@ -74,9 +74,4 @@ export class Announcer {
       );
     }
   }
-}
-
-/** Other faults, such as a wrong password, have the same status and code. */
-function isReplaced(error: unknown): error is ApiError {
-  return error instanceof ApiError && error.status === 424 && error.message.includes("deleted or replaced");
 }

@@ -11,12 +11,13 @@ from .._runtime.logger import logger
 from .._runtime.process import PerProcess
 from .._transaction.outbox import OutboxFile
 from .._transport.http import Http
-from .._transport.ledger_ids import LedgerIds, is_replaced
+from .._transport.ledger_ids import LedgerIds
 from .._transport.private import PrivateServer
 
 # An outbox must work while the ledger is away, or is locked by the caller's own transaction.
 _PATIENCE = 2.0
 _PAUSE_AFTER_REFUSAL = 5.0
+_OTHER_LEDGER = "other-ledger"
 
 # By the file and the id of the ledger, if that is known. Clients share them, because each web request may have its own.
 _Announcements = dict[tuple[OutboxFile, str | None], "Announcement"]
@@ -45,7 +46,7 @@ class Announcement:
     def wait(self) -> None:
         self._ended.wait(self._deadline - monotonic())
         if refusal := self.refusal:
-            raise ApiError(refusal, 424, "misconfigured")
+            raise ApiError(refusal, 424, _OTHER_LEDGER)
 
     def needs_repeat(self, server: PrivateServer) -> bool:
         if not self._ended.is_set():
@@ -86,7 +87,7 @@ class Announcement:
 
     def _fail(self, error: Exception) -> None:
         logger.error("the outbox in %s is not relayed: %s; a later enqueue tries again", self._file.path, error)
-        if self._ledger and is_replaced(error):
+        if isinstance(error, ApiError) and error.code == _OTHER_LEDGER:
             self.refusal = str(error)
         self._failed_at = monotonic()
         self._ended.set()

@@ -2,8 +2,6 @@
 
 import httpx
 
-from .._model.errors import ApiError
-
 _HEADER = "Acta-Ledger"
 
 
@@ -33,11 +31,6 @@ class LedgerIds:
 
     def forget(self, place: str) -> None:
         self._ids.pop(place, None)
-
-
-def is_replaced(error: Exception) -> bool:
-    """Other faults, such as a wrong password, have the same status and code."""
-    return isinstance(error, ApiError) and error.status == 424 and "deleted or replaced" in str(error)
 
 
 # For an isolated handler, whose process makes the application's clients anew when it imports them.

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
 use std::process::Stdio;
 
+use acta_core::State;
 use acta_testkit::postgres::sql;
 
 use super::access::token;
@@ -82,11 +83,32 @@ fn a_client_of_one_ledger_is_refused_by_another() {
     };
     let id = ask(&servers[0], "unknown").headers["acta-ledger"].to_str().unwrap().to_owned();
     let refusal = ask(&servers[1], &id);
-    assert_eq!((refusal.status, refusal.json["code"].as_str()), (424, Some("misconfigured")));
+    assert_eq!((refusal.status, refusal.json["code"].as_str()), (424, Some("other-ledger")));
     assert!(fixtures[1].jobs().is_empty());
 
     fixtures[0].ok("backup copy");
     assert!(ask(&Served::start(&fixtures[0], &["--root", "copy"]), &id).status < 300);
+}
+
+#[test]
+fn a_worker_does_not_go_on_with_another_ledger() {
+    let fixtures = [Fixture::on("sqlite"), Fixture::on("sqlite")];
+    for fixture in &fixtures {
+        fixture.ok("jobs add --queue jobs/work --job-name work --payload 1");
+    }
+    let [first, second] = &fixtures;
+    let server = Served::start(first, &[]);
+    first.shell("true", "");
+    let mut worker = Running(first.start(&["worker", "--jobdefs", "job.json", "--server", &server.url]));
+    until("the job has run", || first.jobs()[0].job.standing.state == State::Succeeded);
+
+    let address = server.url.replace("http://", "");
+    drop(server);
+    let _server = Served::spawn(&mut second.command(&["serve", "--allow-anonymous", "--listen", &address]));
+    let mut lines = BufReader::new(worker.0.stderr.take().unwrap()).lines().map(Result::unwrap).skip(1);
+    let reaction = lines.find(|line| line.contains("deleted or replaced") || line.contains(" started ")).unwrap();
+    assert!(reaction.contains("deleted or replaced"), "{reaction}");
+    assert_eq!(second.jobs()[0].job.standing.state, State::Ready);
 }
 
 #[test]
