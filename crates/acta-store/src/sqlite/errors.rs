@@ -20,7 +20,7 @@ pub(super) fn of_code(place: &str, code: Option<ErrorCode>, error: &dyn std::fmt
         }
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Error::Unavailable {
             place,
-            why: format!("another process has held the lock for {} s ({error})", crate::turnstile::PATIENCE.as_secs()),
+            why: format!("another process has held the lock for too long ({error})"),
         },
         Some(ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => Error::misconfigured(place, error.to_string()),
         Some(_) => Error::Unavailable { place, why: error.to_string() },

@@ -69,9 +69,12 @@ impl Outbox {
         }
     }
 
-    /// Delivers the rows that are there. The relays' loops log any error.
+    /// Delivers the rows that are there.
     async fn empty(self, ledger: &Ledger) {
-        drop(Relay::new(ledger).source(Arc::clone(&self.source)).until_idle(true).run(sleep(EMPTYING)).await);
+        let relay = Relay::new(ledger).source(Arc::clone(&self.source)).until_idle(true);
+        if let Err(error) = relay.run(sleep(EMPTYING)).await {
+            tracing::warn!(%error, outbox = self.name, "could not empty an outbox");
+        }
         drop(timeout(EMPTYING, self.count_quarantined(ledger, false)).await);
     }
 
