@@ -238,7 +238,7 @@ export interface ActiveJob<Payload = unknown> {
    *
    * A wait cannot lose a `Promise.race`; give `waitForSignal` a `timeout` instead. If the handler returns while the
    * loser is pending, the job fails with the code `wait-abandoned`. If it first awaits anything but a call on the job,
-   * the loser may suspend it, and the worker logs a warning. A wait inside a step is refused.
+   * the loser may suspend it, and the worker logs a warning. A wait inside a step fails it with `wait-in-step`.
    */
   sleep(until: Time, options: WaitOptions): Promise<void>;
 
