@@ -9,7 +9,7 @@ import pytest
 from support import wait_for
 
 # A grandchild of the job, whose port shows whether it lives.
-SERVE = '"%BINARY%" --json serve --listen 127.0.0.1:0 >server.json'
+SERVE = '"%BINARY%" --provider sqlite --json serve --listen 127.0.0.1:0 >server.json'
 
 
 def port_of_grandchild(machine):
@@ -50,7 +50,7 @@ def test_a_missing_program_is_reported_with_a_plain_path(machine, program, said)
 
 def test_text_in_arguments_and_payloads_is_not_run(machine):
     text = "a & echo x>planted.txt | (b) ^ <c"
-    add = '"%BINARY%" buildout add --queue jobs/seen'
+    add = '"%BINARY%" --provider sqlite buildout add --queue jobs/seen'
     machine.robot(f"{add} --key %1 --payload 1", f"{add} --from - --format jsonl", arguments=[text])
     machine.add("jobs/work", "--payload", json.dumps({"payload": f'" & {text} %PATH%'}))
     machine.run("worker", "--queue", "jobs/work", "--jobdefs", "robot/job.json", "--robots", "1", "--once")
