@@ -30,7 +30,6 @@ from ._model.job import Added, Failure, Job, Staged
 from ._model.remainder import Remainder
 from ._model.wire import FOREVER
 from ._model.workflow import ChildCounts, Graph, GraphEdge, GraphNode, JobResult, LinkStatus, Retried, Spawned
-from ._moved import add_former_modules as _add_former_modules
 from ._producing.schedule import Schedule, ScheduleOptions
 from ._version import __version__
 from ._worker.async_item import AsyncChildren, AsyncItem
@@ -98,5 +97,3 @@ if "ACTA_TEST_LEDGERS" in _os.environ:
     from ._testing import interception as _interception
 
     _interception.install()
-
-_add_former_modules()

@@ -19,7 +19,6 @@ from ..._encryption.secrets import reveal
 from ..._model.codec import Codec, require_same
 from ..._model.errors import ActaError
 from ..._model.json import encode, is_model, is_plain, is_secret, model_fields, snapshot
-from ..._moved import FORMER_NAMES
 from .saved_sets import SavedFrozenset, SavedSet
 
 TAG = "acta.type"
@@ -48,9 +47,15 @@ _KINDS: dict[str, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]] = {
     ),
 }
 
-# The module names to save. A spawned process imports the main module under another name, and this package's values
-# in the steps of unfinished jobs have their modules' earlier names.
-_SAVED_MODULES = {"__mp_main__": "__main__", "acta._attachments.attachment": "acta._attachment", **FORMER_NAMES}
+# The name under which each of these modules' classes is saved. Stored steps hold these names, so they never change.
+_SAVED_MODULES = {
+    "__mp_main__": "__main__",  # A spawned process imports the main module under another name.
+    "acta._attachments.attachment": "acta._attachment",
+    "acta._model.job": "acta._job",
+    "acta._model.remainder": "acta._remainder",
+    "acta._model.workflow": "acta._workflow",
+    "acta._producing.schedule": "acta._schedule",
+}
 
 # The class that was saved last under each name. A reloaded module or a function can define several with one name.
 _classes: dict[str, type] = {}
