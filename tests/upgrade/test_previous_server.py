@@ -16,7 +16,7 @@ def work_in_python(url):
     for queues in (client.queue("plain/q"), [client.queue("plain/q"), client.queue("plain/other")]):
         worker = acta.Worker(queues)
         worker.handler(lambda item: None)
-        with pytest.raises(acta.ActaError, match="this worker needs a newer server"):
+        with pytest.raises(acta.ActaError, match="this client needs a newer server"):
             worker.run()
 
 

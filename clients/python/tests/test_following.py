@@ -14,14 +14,6 @@ def queries(proxy):
     return [parse_qs(urlsplit(operation).query) for operation in proxy.operations]
 
 
-def as_released(proxy):
-    """That server ignores the query, and sends no version."""
-    proxy.upstream.event_hooks["request"].append(
-        lambda request: setattr(request, "url", request.url.copy_with(query=None))
-    )
-    proxy.drops = lambda exchange: exchange.response.headers.pop("acta-version") and False
-
-
 def succeed(queue, output):
     for item in queue.items():
         item.succeed(output)
@@ -57,22 +49,19 @@ def test_a_result_waits_on_the_server(queue, proxy, kind):
 
 
 @pytest.mark.parametrize("kind", [acta.Client, acta.AsyncClient])
-@pytest.mark.parametrize("is_released", [False, True])
-def test_follow_yields_each_change_until_the_job_has_finished(queue, proxy, kind, is_released):
-    if is_released:
-        as_released(proxy)
+def test_follow_yields_each_change_until_the_job_has_finished(queue, proxy, kind):
     jobs = follow(kind, proxy.url, queue.enqueue().id)
     assert next(jobs).state == "ready"
     for item in queue.items():
         assert next(jobs).state == "running"
         asked = len(proxy.operations)
         change = background(lambda: next(jobs))
-        eventually(lambda asked=asked: len(proxy.operations) > asked + is_released)
+        eventually(lambda asked=asked: len(proxy.operations) > asked)
         item.progress("half")
         assert change.result(TIMEOUT).progress_text == "half"
         item.fail("no stock", business=True)
     assert [job.failure.message for job in jobs] == ["no stock"]
-    assert any("seen" in query for query in queries(proxy)) != is_released
+    assert any("seen" in query for query in queries(proxy))
 
 
 def test_follow_times_out(client, queue, monkeypatch):

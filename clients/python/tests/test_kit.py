@@ -213,14 +213,10 @@ def test_endless_work_is_bounded(app, monkeypatch):
         app.start(lambda _: app.queue.enqueue(name="main").id)
 
 
-@pytest.mark.parametrize("reason", ["postgres", "older binary"])
-def test_a_server_without_the_clock_runs_jobs_but_cannot_skip(reason, tmp_path, monkeypatch):
-    older = tmp_path / "orchestrator"
-    older.write_text(f'#!/bin/sh\ncase "$*" in *--test-clock*) exit 2;; esac\nexec "{BINARY}" "$@"\n')
-    older.chmod(0o755)
-    monkeypatch.setenv("ACTA_ORCHESTRATOR", str(BINARY if reason == "postgres" else older))
+def test_a_server_without_the_clock_runs_jobs_but_cannot_skip(monkeypatch):
+    monkeypatch.setenv("ACTA_ORCHESTRATOR", str(BINARY))
     with (
-        database("postgres", None) if reason == "postgres" else nullcontext() as url,
+        database("postgres", None) as url,
         acta.testing.Server(database_url=url) as server,
         acta.Client(server.url) as client,
     ):

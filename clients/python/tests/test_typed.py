@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 import acta
-from databases import PostgresServer, create_outbox, database, execute, with_dbapi
+from databases import PostgresServer, create_outbox, database, with_dbapi
 from endings import endings
 from support import TIMEOUT, background, eventually, run
 
@@ -40,12 +40,6 @@ def marks(server, queue):
     return [item.get("plan", {}).get("typed", False) for item in items]
 
 
-def refuse_typed(proxy):
-    """Like 0.4, the server behind the proxy does not know the field."""
-    proxy.on_sent = lambda piece, _: piece.replace(b'"typed"', b'"typex"')
-    proxy.on_received = lambda piece, _: piece.replace(b"typex", b"typed")
-
-
 def spawn(queue, items):
     queue.enqueue(name="parent")
     with closing(queue.items(names=["parent"])) as parents, next(parents) as parent:
@@ -63,19 +57,13 @@ ROUTES = {
 }
 
 
-# Only a worker spawns, and no worker runs on an older server.
-@pytest.mark.parametrize(
-    ("route", "is_new"), [(route, is_new) for route in ROUTES for is_new in (True, False) if is_new or route != "spawn"]
-)
-def test_a_task_marks_its_job_if_the_server_can_take_that(server, proxy, proxied, route, is_new):
-    if not is_new:
-        refuse_typed(proxy)
-    ROUTES[route](proxied, task_of(proxied))
-    assert marks(server, proxied) == [is_new]
+@pytest.mark.parametrize("route", ROUTES)
+def test_a_task_marks_its_job(server, queue, route):
+    ROUTES[route](queue, task_of(queue))
+    assert marks(server, queue) == [True]
 
 
-@pytest.mark.parametrize("is_new", [True, False])
-def test_a_shared_request_keeps_each_callers_mark(server, proxy, proxied, monkeypatch, is_new):
+def test_a_shared_request_keeps_each_callers_mark(server, proxy, proxied, monkeypatch):
     async def enqueue_together():
         http, path = proxied._http, proxied._path
         sharing = http.sharing.get()
@@ -87,10 +75,8 @@ def test_a_shared_request_keeps_each_callers_mark(server, proxy, proxied, monkey
 
     monkeypatch.setattr("acta._sharing.lines._MAX_WAIT", TIMEOUT)
     task = task_of(proxied)
-    if not is_new:
-        refuse_typed(proxy)
     asyncio.run(enqueue_together())
-    assert (proxy.operations[0], marks(server, proxied)) == ("items?shared=true", [is_new, False])
+    assert (proxy.operations[0], marks(server, proxied)) == ("items?shared=true", [True, False])
 
 
 def test_a_schedule_marks_its_jobs(kit):
@@ -101,23 +87,12 @@ def test_a_schedule_marks_its_jobs(kit):
         assert marks(kit, queue) == [True]
 
 
-def test_an_older_server_gets_a_schedule_without_the_mark(proxy, proxied):
-    refuse_typed(proxy)
-    name = proxied.name[-8:]
-    proxied.schedule(name, "@every 1h", task_of(proxied).item("Ada"))
-    assert [exchange.response.is_success for exchange in proxy.seen(name)] == [False, True]
-    proxied.unschedule(name)
-
-
-def test_the_option_overrides_the_mark_and_does_not_fall_back(server, proxy, proxied):
+def test_the_option_overrides_the_mark(server, proxied):
     task, own = task_of(proxied), {"name": "greet", "payload": {"name": "Ada"}}
     proxied.enqueue_many([own, {**own, "typed": True}, task.using(typed=False).item("Ada")])
     assert marks(server, proxied) == [False, True, False]
     with pytest.raises(ValueError, match="typed must be True or False"):
         proxied.enqueue(typed="yes")
-    refuse_typed(proxy)
-    with pytest.raises(acta.ApiError, match="needs a newer server"):
-        proxied.enqueue_many([task.item("Ada"), {**own, "typed": True}])
 
 
 def test_an_item_that_was_changed_is_not_marked(server, queue):
@@ -135,7 +110,7 @@ def test_an_item_that_was_changed_is_not_marked(server, queue):
 
 
 def test_an_item_shows_no_mark(queue):
-    """A worker of 0.4 would refuse another key in an item that a step has saved."""
+    """A mark would outlast a change of the payload, also in an item that a step has saved."""
     item = task_of(queue).item("Ada")
     plain = {"name": "greet", "payload": {"name": "Ada"}, "task_queue": queue.name}
     assert item == copy.deepcopy(item) == json.loads(json.dumps(item)) == plain
@@ -154,18 +129,11 @@ def test_middleware_neither_sees_nor_removes_the_mark(server, queue):
     assert (seen, marks(server, queue)) == ([({"name", "payload", "metadata"}, dict)], [True])
 
 
-def test_a_transaction_marks_its_job_if_the_ledger_can_take_that(tmp_path, queue):
-    def enqueue():
+def test_a_transaction_marks_its_job(tmp_path, queue):
+    with database("postgres", None) as url, closing(PostgresServer(tmp_path, url)) as server:
         with with_dbapi(url) as connection:
             task_of(queue).enqueue_in(connection, "Ada")
-        return marks(server, queue)
-
-    with database("postgres", None) as url, closing(PostgresServer(tmp_path, url)) as server:
-        assert enqueue() == [True]
-        ((kinds,),) = execute(url, "SELECT CAST(acta._attribute_kinds() - 'typed' AS text)")
-        older = f"RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$ SELECT CAST('{kinds}' AS jsonb) $$"
-        execute(url, f"CREATE OR REPLACE FUNCTION acta._attribute_kinds() {older}")
-        assert enqueue() == [False]
+        assert marks(server, queue) == [True]
 
 
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])

@@ -59,7 +59,7 @@ export function prepare(
     const prefix = single ? "" : `${position}.`;
     refuseUnknown(item, definition ? ITEM : NAMED_ITEM, position);
     const checked = checkItem(queue, prefix, item, definition?.name ?? item.name, definition?.defaults, inherited);
-    checked.impliesTyped = impliesTyped(definition, checked.fields);
+    checked.fields.typed ??= impliesTyped(definition, checked.fields);
     items.push(checked);
     const verdict = validateStored(cipher, definition, `${prefix}payload`, checked.payload);
     if (isThenable(verdict)) validations.push(handled(Promise.resolve(verdict)));

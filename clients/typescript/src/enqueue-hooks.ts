@@ -86,7 +86,7 @@ function recheck({ queue, items }: Enqueue, batch: Batch): CheckedItem[] {
     const position = `the middleware's items[${index}]`;
     refuseUnknown(item, NAMED_ITEM, position);
     const checked = checkItem(queue, `${position}.`, item, item.name);
-    checked.impliesTyped = impliesTyped(batch.target.definition, checked.fields);
+    checked.fields.typed ??= impliesTyped(batch.target.definition, checked.fields);
     return checked;
   });
 }

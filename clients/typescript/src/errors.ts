@@ -138,20 +138,3 @@ export function refuseUnknown(options: unknown, known: readonly string[], what =
     }
   }
 }
-
-/** Whether the server does not know a route, field, protocol or question. Released servers say so only in these words. */
-export function isFromOlderServer(error: unknown): error is ApiError {
-  return (
-    error instanceof ApiError &&
-    /no such route|unknown field|^(protocol|question\.kind): unknown variant/.test(error.message)
-  );
-}
-
-/** Rethrows the error of a request, with advice if the server does not know its route or one of its fields. */
-export function explainOlderServer(feature: string): (error: unknown) => never {
-  return (error) => {
-    if (!isFromOlderServer(error)) throw error;
-    const detail = `${feature} needs a newer server; upgrade \`orchestrator serve\` (${error.message})`;
-    throw new ApiError(detail, error.status, error.code);
-  };
-}

@@ -42,6 +42,8 @@ const SILENCE_MS = 2000;
 const SHORT_TRIES = 4;
 const FIRST_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 2000;
+// The version check. This client sends only valid values in these fields, so a server that refuses one is too old.
+const VERSION_FIELDS = /^(protocol|(items\[\d+\]\.)?typed)$/;
 
 export class Http {
   /** Called at each outage that a request without an `onOutage` meets. */
@@ -162,7 +164,12 @@ export class Http {
     const detail = said(problem.detail) ?? heading + advice;
     if (problem.code === "lease-lost") throw new LeaseLostError(detail);
     if (problem.cause === "damaged-file") throw new AttachmentError(detail);
-    throw new ApiError(detail, status, said(problem.code) ?? "unexpected", said(problem.field));
+    const [code, field] = [said(problem.code) ?? "unexpected", said(problem.field)];
+    if (field && VERSION_FIELDS.test(field)) {
+      const remedy = `upgrade \`orchestrator serve\` at ${this.channel.host}`;
+      throw new ApiError(`this client needs a newer server; ${remedy} (${field}: ${detail})`, status, code);
+    }
+    throw new ApiError(detail, status, code, field);
   }
 }
 

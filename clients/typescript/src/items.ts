@@ -97,8 +97,6 @@ export interface CheckedItem {
   fields: Fields;
   /** The inputs, if there are any. Uploading them puts their ids into `fields`. */
   files?: Source[] | undefined;
-  /** Whether its definition makes it `typed`, unless the caller has set that option. */
-  impliesTyped?: boolean | undefined;
   /** Its queue's name as the user gave it. Calls that spell it differently may share a request. */
   givenQueue?: string | undefined;
 }
@@ -238,13 +236,8 @@ export function hasRelativeTime({ fields }: CheckedItem): boolean {
   return typeof fields.runAt === "number" || typeof fields.expiresAt === "number";
 }
 
-/** Whether it is typed without the caller having said so. */
-export function hasMark({ impliesTyped = false, fields }: CheckedItem): boolean {
-  return impliesTyped && fields.typed === undefined;
-}
-
 /** The fields with their times as text. Only HTTP takes durations for times; the others need `nowMs`. */
-export function formatFields(fields: Fields, nowMs?: number, isMarked = false): Wire<"NewItem"> {
+export function formatFields(fields: Fields, nowMs?: number): Wire<"NewItem"> {
   const format = (time: Moment | undefined) => (time === undefined ? undefined : formatMoment(time, nowMs));
   // V8 is slow with objects that begin with a spread and then get more members.
   const { runAt, expiresAt, scheduledAt, typed, ...others } = fields;
@@ -252,14 +245,13 @@ export function formatFields(fields: Fields, nowMs?: number, isMarked = false): 
     runAt: format(runAt),
     expiresAt: format(expiresAt),
     scheduledAt: format(scheduledAt),
-    typed: typed || isMarked ? true : undefined,
+    typed: typed ? true : undefined,
     ...others,
   };
 }
 
-/** A JSON array of the items. `withMarks` is for a receiver that may know the field `typed`. */
-export function formatItems(items: readonly CheckedItem[], withMarks: boolean, nowMs?: number): string {
-  const format = (item: CheckedItem) =>
-    withMember(formatFields(item.fields, nowMs, withMarks && hasMark(item)), "payload", item.payload);
+/** A JSON array of the items. */
+export function formatItems(items: readonly CheckedItem[], nowMs?: number): string {
+  const format = (item: CheckedItem) => withMember(formatFields(item.fields, nowMs), "payload", item.payload);
   return `[${items.map(format).join()}]`;
 }

@@ -21,7 +21,7 @@ export interface KeyOptions extends CallOptions {
 
 export const KEY_OPTIONS = ["queue", ...CALL_OPTIONS];
 
-const isNotFound = (error: unknown): error is ApiError => error instanceof ApiError && error.status === 404;
+const isNotFound = (error: unknown): error is ApiError => error instanceof ApiError && error.code === "not-found";
 
 /**
  * Calls `send` with the job's id, and again with another if the job turns out to be given by its key. The
@@ -47,7 +47,6 @@ export async function withJobId<T>(
       const request = { ...get("/lookup", { key, queue, name: definition?.name }), headers: bareNames };
       return (await http.send<Wire<"LookedUp">>(request, scope)).body.id;
     } catch (error) {
-      // A server of release 0.4 answers the same, because it lacks the route.
       throw isNotFound(error) ? missing : error;
     }
   };

@@ -5,9 +5,9 @@ import { type Batch, prepare, type Target } from "./batch.js";
 import { bounded, CALL_OPTIONS, CallSignal, checkSignal, onAbort } from "./bounds.js";
 import { writeThrough, writeThroughAtOnce } from "./enqueue-hooks.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
-import { ActaError, explainOlderServer, refuseUnknown, ValidationError } from "./errors.js";
+import { ActaError, refuseUnknown, ValidationError } from "./errors.js";
 import { batchTryMs, type Http, type Request } from "./http.js";
-import { type CheckedItem, formatItems, hasMark, JOB_OPTIONS, type NamedItem } from "./items.js";
+import { type CheckedItem, formatItems, JOB_OPTIONS, type NamedItem } from "./items.js";
 import type { Hooks } from "./middleware.js";
 import { bareNamesHeader, checkFlag, keyHeader, newEnqueueKey } from "./names.js";
 import type { Announcer } from "./private-server/announcer.js";
@@ -19,7 +19,6 @@ import { limitMs } from "./time.js";
 import { activeTraceparent, traceHeaders } from "./tracing.js";
 import { adapt, type Database } from "./transaction/connection.js";
 import { writerOf } from "./transaction/writer.js";
-import { sendMarked } from "./typed.js";
 import type { Wire } from "./wire.js";
 
 type Options = Omit<EnqueueOptions, "connection"> & Partial<Omit<TransactionOptions, "idempotencyKey" | "attachments">>;
@@ -133,16 +132,10 @@ export class Producer {
     const headers = { "idempotency-key": keyHeader(key ?? newEnqueueKey()), ...(shared ? {} : traceHeaders()) };
     Object.assign(headers, bareNamesHeader(items.find(({ givenQueue }) => givenQueue !== queue)?.givenQueue));
     if (items.some(({ files }) => files)) await uploadInputs(this.http.send.bind(this.http), queue, items, scope, key);
-    const usesNewFields = items.some(({ fields }) => fields.metadata ?? fields.cost ?? fields.typed);
     const path = `/queues/${queue}/items${shared && items.length > 1 ? "?shared=true" : ""}`;
-    const send = (withMarks: boolean) => {
-      const body = `{"items":${formatItems(items, withMarks)}}`;
-      const request: Request = { method: "POST", path, body, headers, tryMs: batchTryMs(items.length), ...shared };
-      return this.http.send<Wire<"AddedItems">>(request, scope);
-    };
-    const { body } = await sendMarked(items.some(hasMark), send).catch(
-      usesNewFields ? explainOlderServer("a job with metadata, a cost or typed") : undefined,
-    );
+    const json = `{"items":${formatItems(items)}}`;
+    const request: Request = { method: "POST", path, body: json, headers, tryMs: batchTryMs(items.length), ...shared };
+    const { body } = await this.http.send<Wire<"AddedItems">>(request, scope);
     for (const warning of body.warnings ?? []) this.http.logger.warn(`${queue}: ${warning}`);
     return body.items.map(({ id, created, payloadDiffers = false, replaced = false }) => ({
       id,

@@ -3,13 +3,13 @@
 import { handled, type Target, validateStored } from "./batch.js";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
 import type { Cipher } from "./encryption/cipher.js";
-import { explainOlderServer, refuseUnknown, ValidationError } from "./errors.js";
+import { refuseUnknown, ValidationError } from "./errors.js";
 import type { Http, Reply, Request } from "./http.js";
 import { checkOptions, RUN_OPTIONS, type RunOptions } from "./items.js";
 import { encode, withMember } from "./json.js";
 import { mergeMetadata } from "./metadata.js";
 import { bareNamesHeader, checkName, qualify } from "./names.js";
-import { impliesTyped, sendMarked } from "./typed.js";
+import { impliesTyped } from "./typed.js";
 import type { Wire } from "./wire.js";
 
 export interface ScheduleOptions extends RunOptions, CallOptions {
@@ -92,23 +92,18 @@ export function declareSchedule(
   const { typed, ...run } = checkOptions(queue, "", RUN_OPTIONS, options, definition?.defaults);
   run.metadata = mergeMetadata("metadata", definition?.defaults.metadata, options.metadata);
   const fields: Wire<"ScheduleRequest"> = { schedule, timezone, missed, overlap, businessDay, job, ...run };
-  // A server without calendars refuses even an empty list.
-  if (options.holidays?.length !== 0) fields.holidays = options.holidays as string[] | undefined;
+  fields.holidays = options.holidays as string[] | undefined;
+  if (typed ?? impliesTyped(definition, run)) fields.typed = true;
   const payload = encode("payload", options.payload);
   // A definition's handler must get the payload that was validated, and not the server's default.
   // An absent one is encrypted too, or a worker without the key would run the jobs and store plain results.
   const hasPayload = definition !== undefined || cipher.hasKeys || options.payload !== undefined;
   const stored = hasPayload ? cipher.encryptPayload("payload", payload) : undefined;
-  const format = (withMark: boolean) => {
-    const all = { ...fields, typed: typed || withMark ? true : undefined };
-    return stored === undefined ? JSON.stringify(all) : withMember(all, "payload", stored);
-  };
+  const body = stored === undefined ? JSON.stringify(fields) : withMember(fields, "payload", stored);
   const validated = handled(Promise.resolve(validateStored(cipher, definition, "payload", payload)));
   const store: Declaration["store"] = async (send) => {
     await validated;
-    const reply = await sendMarked(impliesTyped(definition, run) && typed === undefined, (withMark) =>
-      send({ method: "PUT", path, body: format(withMark), headers: bareNamesHeader(givenQueue) }),
-    ).catch(explainOlderServer("this schedule"));
+    const reply = await send({ method: "PUT", path, body, headers: bareNamesHeader(givenQueue) });
     return toSchedule(reply.body);
   };
   return { name, path, store };

@@ -144,7 +144,7 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
   };
   try {
     return await bounded(options, START_MS, async () => {
-      // A ledger that exists, PostgreSQL and an older binary refuse the clock, and serve without it.
+      // Only a new SQLite ledger can have the clock, so any other is served without it.
       const first = await launch("--test-clock");
       const started = "url" in first ? first : await launch();
       if ("why" in started) throw new ActaError(`${binary.path} did not start: ${started.why}`);

@@ -1,4 +1,4 @@
-// Waits for a job to change, on the server if it can do that.
+// Waits for a job to change, on the server.
 
 import { pause, type Scope } from "./bounds.js";
 import { get, type Http, type Request } from "./http.js";
@@ -13,7 +13,7 @@ const MAX_PAUSE_MS = 1000;
 
 /** @internal */
 export class Watch {
-  /** The server's name for what it sent last. An older server has none, and cannot hold a request. */
+  /** The version of the job that the server sent last. It holds the next request until the job has another. */
   #version: string | undefined;
   #last: { summary: string; obstacle: string } | undefined;
   #pauseMs = FIRST_PAUSE_MS;
@@ -26,7 +26,6 @@ export class Watch {
 
   /** The job as it is at the first call, and then as soon as it differs from the one returned last. */
   async next(scope: Scope): Promise<Job> {
-    if (this.#last && this.#version === undefined) await this.#pace(scope, performance.now());
     for (;;) {
       scope.obstacle = this.#last?.obstacle;
       const sentAtMs = performance.now();
@@ -47,7 +46,7 @@ export class Watch {
     return { ...get(path, { wait: `${LONG_POLL_MS}ms`, seen: this.#version }), headers, heldMs: LONG_POLL_MS };
   }
 
-  /** Spaces out requests that are answered at once, as by an older server or one that is shutting down. */
+  /** Spaces out requests that are answered at once, as by a server that is shutting down. */
   async #pace(scope: Scope, sinceMs: number): Promise<void> {
     const leftMs = sinceMs + this.#pauseMs - performance.now();
     if (leftMs <= 0) return;

@@ -109,7 +109,7 @@ test("a URL that the binary refuses is a lasting error without its password", { 
 
 test("a missing or older binary is a lasting error that says what to install", async (context) => {
   const { run, folder } = application(context);
-  // Release 0.4 does not know the command.
+  // An older binary does not know the command.
   const older = join(folder, "older");
   writeFileSync(older, `#!/bin/sh\nexec "$BINARY" no-such-command\n`, { mode: 0o755 });
   const script = run(`

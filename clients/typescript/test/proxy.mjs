@@ -70,21 +70,7 @@ export function first(fault, ...routes) {
   return ({ route }) => (left.delete(route) ? fault : undefined);
 }
 
-/** Shows the server as one that neither holds a read of a job nor wakes a job at any signal. */
-export async function startOlderServer(context, target) {
-  const requests = [];
-  const url = await relayTo(context, target, async ({ incoming, outgoing, path, forward }) => {
-    requests.push(path);
-    const [response] = await once(incoming.pipe(forward()), "response");
-    const text = String(await buffer(response)).replace('"waitsForAny":true', '"waitsForAny":false');
-    const headers = { ...response.headers };
-    for (const name of ["acta-version", "content-length"]) delete headers[name];
-    outgoing.writeHead(response.statusCode, headers).end(text);
-  });
-  return { url, requests };
-}
-
-/** Renames a field, so that the server refuses it as release 0.4.0 does. */
+/** Renames a field, so that the server refuses it as one that does not know it. */
 export async function startServerWithout(context, target, field) {
   const unknown = field.toUpperCase();
   const url = await relayTo(context, target, async ({ incoming, outgoing, forward }) => {

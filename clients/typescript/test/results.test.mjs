@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { JobFailedError } from "acta-client";
-import { startOlderServer, startProxy } from "./proxy.mjs";
+import { startProxy } from "./proxy.mjs";
 import { all, eventually, fakeClientTimeouts, fixture, orchestrator, sharedServer, start, test } from "./support.mjs";
 
 const server = await sharedServer();
@@ -46,30 +46,27 @@ test("result names the job's status at its timeout", async (context) => {
   await assert.rejects(timedOut, { name: "TimeoutError", message: /is still (ready|pending|queued)/ });
 });
 
-for (const isOlder of [false, true]) {
-  test(`follow yields each change${isOlder ? " of an older server" : ""}, and ends with the job`, async (context) => {
-    const { queue, drain } = fixture(server);
-    const added = await queue.enqueue();
-    const proxy = await (isOlder ? startOlderServer : startProxy)(context, server);
-    const { client } = fixture(proxy);
-    const seen = [];
-    const following = (async () => {
-      for await (const { state, progress } of client.follow(added))
-        seen.push(progress && state !== "succeeded" ? progress : state);
-    })();
-    const shown = (what) => eventually(() => seen.at(-1) === what);
-    await shown("ready");
-    const result = client.result(added);
-    await drain(async (job) => {
-      await shown("claimed");
-      for (const text of ["half", "most"]) await job.progress(text).then(() => shown(text));
-      return 7;
-    });
-    await following;
-    assert.deepEqual([seen, await result], [["ready", "claimed", "half", "most", "succeeded"], 7]);
-    if (isOlder) assert.deepEqual(new Set(proxy.requests), new Set([`/jobs/${added.id}`]));
+test("follow yields each change, and ends with the job", async (context) => {
+  const { queue, drain } = fixture(server);
+  const added = await queue.enqueue();
+  const proxy = await startProxy(context, server);
+  const { client } = fixture(proxy);
+  const seen = [];
+  const following = (async () => {
+    for await (const { state, progress } of client.follow(added))
+      seen.push(progress && state !== "succeeded" ? progress : state);
+  })();
+  const shown = (what) => eventually(() => seen.at(-1) === what);
+  await shown("ready");
+  const result = client.result(added);
+  await drain(async (job) => {
+    await shown("claimed");
+    for (const text of ["half", "most"]) await job.progress(text).then(() => shown(text));
+    return 7;
   });
-}
+  await following;
+  assert.deepEqual([seen, await result], [["ready", "claimed", "half", "most", "succeeded"], 7]);
+});
 
 test("follow outlasts the client's timeout, ends at its own or at a signal, and yields a finished job once", async (context) => {
   const { client, queue } = fixture(server);

@@ -6,7 +6,7 @@ import { defineJob } from "acta-client";
 import Sqlite from "better-sqlite3";
 import { z } from "zod";
 import { connect, ddl, migrate, postgresDatabase } from "./databases.mjs";
-import { startProxy, startServerWithout } from "./proxy.mjs";
+import { startProxy } from "./proxy.mjs";
 import {
   all,
   api,
@@ -72,30 +72,19 @@ for (const [route, add] of Object.entries(ROUTES)) {
       assert.deepEqual(await claimTyped(queue), [expected, expected, expected]);
     }
   });
-
-  test(`${route} goes without the mark to a server that refuses it`, async (context) => {
-    const older = await startServerWithout(context, server, "typed");
-    for (const options of [{}, { typed: false }]) {
-      const { client, queue } = fixture(older);
-      await add(client, define(queue, z.number()), options);
-      assert.deepEqual(await claimTyped(queue), [false, false, false]);
-    }
-  });
 }
 
-test("the option is checked, and is not dropped for an older server", async (context) => {
-  const { client, queue } = fixture(await startServerWithout(context, server, "typed"));
+test("the option is checked", async () => {
+  const { queue } = fixture(server);
   await assert.rejects(queue.enqueue(1, { typed: "yes" }), { name: "ValidationError" });
-  await assert.rejects(client.enqueue(define(queue, z.number()), 1, { typed: true }), /needs a newer server/);
 });
 
-test("a schedule is marked too, and repeated without the mark", async (context) => {
-  for (const [target, defaults, expected] of [
-    [server, {}, [true]],
-    [server, { typed: false }, [undefined]],
-    [await startServerWithout(context, server, "typed"), {}, [true, undefined]],
+test("a schedule is marked too", async (context) => {
+  for (const [defaults, expected] of [
+    [{}, [true]],
+    [{ typed: false }, [undefined]],
   ]) {
-    const proxy = await startProxy(context, target);
+    const proxy = await startProxy(context, server);
     const { client, queue } = fixture(proxy);
     await client.schedule(define(queue, z.number(), { defaults }), unique(), { schedule: "@yearly", payload: 1 });
     assert.deepEqual(
@@ -121,20 +110,16 @@ test("an outbox row is marked too, so an older worker leaves its job for a newer
   assert.deepEqual(await firstEnds(jobs), ["not-started", "failed", "not-started", "failed"]);
 });
 
-test("a PostgreSQL transaction is marked once its ledger knows the field", async (context) => {
+test("a PostgreSQL transaction is marked too", async (context) => {
   const url = await postgresDatabase(context);
   const own = await start({ args: await migrate(url) });
   try {
     const connection = await connect(context, url);
     const { client, queue } = fixture(own);
     const enqueue = () => client.enqueue(define(queue, z.number()), 1, { connection });
-    const { rows } = await connection.query("SELECT pg_get_functiondef('acta._attribute_kinds'::regproc) AS source");
-    await connection.query(rows[0].source.replace(', "typed": "flag"', ""));
-    await enqueue();
-    await connection.query(rows[0].source);
     await enqueue();
     await enqueue();
-    assert.deepEqual(await claimTyped(queue, own), [false, true, true]);
+    assert.deepEqual(await claimTyped(queue, own), [true, true]);
   } finally {
     await own.stop();
   }

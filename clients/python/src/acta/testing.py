@@ -72,10 +72,10 @@ class Server:
             if database_url:
                 self._environment["DATABASE_URL"] = _without_driver(database_url)
                 self._run(self._command, "migrate")
-            # Only a new SQLite ledger can have the clock, and an older binary refuses the option.
-            url = None if database_url else self._start(stack, "--test-clock", *arguments)
-            self._has_clock = url is not None
-            if not (url := url or self._start(stack, *arguments)):
+            # Only a new SQLite ledger can have the clock.
+            self._has_clock = not database_url
+            clock = ["--test-clock"] if self._has_clock else []
+            if not (url := self._start(stack, *clock, *arguments)):
                 raise ActaError(f"{binary} did not start: {self.log()}")
             self.url: str = url
             interception.install()

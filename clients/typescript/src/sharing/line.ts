@@ -13,8 +13,7 @@ const MAX_ITEMS = 100;
 const MAX_PAYLOAD_CHARACTERS = 256 * 1024;
 // How long a slow request may hold up later calls that have no lane.
 const MAX_WAIT_MS = 25;
-// After the server has refused to share, this many calls go alone. By then the queue's `maxBacklog` may be gone, or the
-// server upgraded.
+// After the server has refused to share, this many calls go alone. By then the queue's `maxBacklog` may be gone.
 const CALLS_AFTER_REFUSAL = 200;
 
 export class Line {

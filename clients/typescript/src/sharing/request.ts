@@ -37,7 +37,7 @@ export class SharedRequest {
     try {
       await this.#add();
     } catch (error) {
-      // The queue has a `maxBacklog`, or the server is too old to know the parameter.
+      // The queue has a `maxBacklog`.
       if (error instanceof ApiError && error.field === "shared") this.onNotShared();
       if (this.#isInDoubt) await this.#resolveDoubt(error);
       else await this.#split(isRefusal(error));

@@ -214,7 +214,7 @@ export function newEntry({ queue, items }: Pick<Enqueue, "queue" | "items">, url
   return {
     name,
     queue,
-    items: formatItems(items, true),
+    items: formatItems(items),
     database: url ?? null,
     transaction: null,
     table: null,

@@ -2,7 +2,7 @@
 
 import type { Staged } from "../enqueued.js";
 import { ActaError, ValidationError } from "../errors.js";
-import { type CheckedItem, formatFields, hasMark } from "../items.js";
+import { type CheckedItem, formatFields } from "../items.js";
 import { isThenable } from "../schema.js";
 import { type Database, type Dialect, findCause } from "./connection.js";
 
@@ -69,7 +69,7 @@ export function stage(
 }
 
 function toRow(dialect: Dialect, queue: string, item: CheckedItem, nowMs: number): Row {
-  const { name, lane, dedupKey, ref, ...rest } = formatFields(item.fields, nowMs, hasMark(item));
+  const { name, lane, dedupKey, ref, ...rest } = formatFields(item.fields, nowMs);
   if (ref)
     throw new ValidationError(
       "ref cannot be used in an outbox, whose rows arrive separately; after takes only ids there",

@@ -3,7 +3,7 @@
 import type { Signal } from "../bounds.js";
 import type { Added, Staged } from "../enqueued.js";
 import { ActaError, QueueFullError, ValidationError } from "../errors.js";
-import { type CheckedItem, formatItems, hasMark, hasRelativeTime } from "../items.js";
+import { type CheckedItem, formatItems, hasRelativeTime } from "../items.js";
 import { messageOf } from "../thrown.js";
 import { type Database, findCause } from "./connection.js";
 import { missingOutbox, quoteTable, stage } from "./outbox.js";
@@ -21,34 +21,34 @@ export interface Enqueue {
 }
 
 // Trying the function would abort the caller's transaction where it is missing, and `to_regprocedure` fails without USAGE
-// on the schema. For the same reason, the attributes are read from their function's source.
-// All columns are text, so that an application's own type parsers do not matter.
+// on the schema. All columns are text, so that an application's own type parsers do not matter.
 const PROBE = `
   SELECT EXISTS (SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
                  WHERE n.nspname = 'acta' AND p.proname = 'enqueue_many')::text AS ledger,
-         EXISTS (SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
-                 WHERE n.nspname = 'acta' AND p.proname = '_attribute_kinds'
-                   AND strpos(p.prosrc, '"typed"') > 0)::text AS typed,
          (to_regclass($1::text) IS NOT NULL)::text AS outbox,
          floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint::text AS now`;
 
+// The format of the previous release. On an older ledger, `ENQUEUE` adds nothing and returns no row.
+const MIN_FORMAT = 19;
+
 // Some drivers serialize a parameter of the type json a second time.
 const ENQUEUE = `
-  SELECT id, created::text AS created, payload_differs::text AS differs FROM acta.enqueue_many($1::text, $2::text::json)`;
+  SELECT id, created::text AS created, payload_differs::text AS differs FROM acta.enqueue_many($1::text, $2::text::json)
+  WHERE (SELECT format FROM acta.ledger WHERE one) >= ${MIN_FORMAT}`;
 
 const WAKE = "SELECT acta.wake($1::text)::text AS woken";
 const INSUFFICIENT_PRIVILEGE = "42501";
 const QUEUE_FULL = "ACTA8";
 
+export const OLD_LEDGER = "the ledger is too old for that; upgrade `orchestrator`, and run `orchestrator migrate`";
+
 interface Findings {
   usesOutbox: boolean;
-  /** Whether the ledger takes the field `typed`. */
-  knowsTyped: boolean;
   nowMs: number;
 }
 
 // Connections that are known to reach a ledger. What a database lacks is not relied on, because a migration can add it.
-const withLedger = new WeakMap<object, Pick<Findings, "knowsTyped">>();
+const withLedger = new WeakSet<object>();
 
 export async function enqueueOnPostgres(
   database: Database,
@@ -61,8 +61,7 @@ export async function enqueueOnPostgres(
   const query = queryOn(database, signal);
 
   let nowMs;
-  let ledger = identity && withLedger.get(identity);
-  if (outbox || !ledger || items.some(hasRelativeTime) || (!ledger.knowsTyped && items.some(hasMark))) {
+  if (outbox || !identity || !withLedger.has(identity) || items.some(hasRelativeTime)) {
     let found = await probe(query, outbox, enqueue.createLedger);
     if (found.usesOutbox && refuseOutbox) {
       // This may be the database of a ledger that no request has created yet.
@@ -72,11 +71,10 @@ export async function enqueueOnPostgres(
     }
     nowMs = found.nowMs;
     if (found.usesOutbox) return stage(database, outbox, queue, items, nowMs);
-    ledger = found;
-    if (identity) withLedger.set(identity, ledger);
+    if (identity) withLedger.add(identity);
   }
 
-  const rows = await query(ENQUEUE, [queue, formatItems(items, ledger.knowsTyped, nowMs)]).catch((error: unknown) => {
+  const rows = await query(ENQUEUE, [queue, formatItems(items, nowMs)]).catch((error: unknown) => {
     const full = findCause(error, ({ code }) => code === QUEUE_FULL);
     if (full) throw Object.assign(new QueueFullError(messageOf(full)), { cause: error });
     if (identity) withLedger.delete(identity);
@@ -84,6 +82,7 @@ export async function enqueueOnPostgres(
     const fix = "have its owner run SELECT acta.grant_to('ROLE'), or set the client's option `outbox`";
     throw new ActaError(`this role may not use the ledger in its database; ${fix}`, { cause: error });
   });
+  if (rows.length < items.length) throw new ActaError(OLD_LEDGER);
   if (wake) await query(WAKE, [queue]);
   return rows.map((row, index) => {
     const created = row.created === "true";
@@ -110,8 +109,7 @@ export async function probe(
   const [found] = await query(PROBE, [quoteTable("postgres", outbox)]);
   if (!found?.now) throw unreadable();
   const usesOutbox = outbox !== undefined || found.ledger !== "true";
-  if (!usesOutbox || found.outbox === "true")
-    return { usesOutbox, knowsTyped: found.typed === "true", nowMs: Number(found.now) };
+  if (!usesOutbox || found.outbox === "true") return { usesOutbox, nowMs: Number(found.now) };
   if (outbox !== undefined || !createLedger) throw missingOutbox("postgres", outbox);
   await createLedger();
   return probe(query, outbox);

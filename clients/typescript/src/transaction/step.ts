@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { ActaError, ApiError, CancelledError, LeaseLostError, ValidationError } from "../errors.js";
 import { messageOf } from "../thrown.js";
 import { type Database, refusalOf } from "./connection.js";
-import { queryOn } from "./postgres.js";
+import { OLD_LEDGER, queryOn } from "./postgres.js";
 
 /**
  * A step of one claim.
@@ -67,7 +67,7 @@ const EXPLANATIONS: Partial<Record<string, string>> = {
   UNSAFE_TRANSACTION: ENDED,
   "3F000": `its connection's database has no Acta ledger; ${SAME_DATABASE}`,
   "42501": "this role may not use the ledger in its database; have its owner run SELECT acta.grant_to('ROLE')",
-  "42883": "the ledger is too old for that; run `orchestrator migrate`",
+  "42883": OLD_LEDGER,
 };
 
 /**

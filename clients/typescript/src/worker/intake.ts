@@ -12,8 +12,8 @@ import type { Delivery, QueueWorkers } from "./queue-workers.js";
 import { addUp, describe, type Remainder, remainderOf } from "./remainder.js";
 import { Undecryptable } from "./undecryptable.js";
 
-// A stopping worker lets its poll return, because the server may be claiming for it just then. Servers of release 0.4
-// cannot end a poll early, so polls are short.
+// A stopping worker lets its poll return, because the server may be claiming for it just then. Polls are short,
+// because the request to end one early may fail or reach another server.
 const LONG_POLL_MS = 2000;
 const POLL_OVERDUE_MS = LONG_POLL_MS + 3000;
 // A server that is shutting down answers polls at once.

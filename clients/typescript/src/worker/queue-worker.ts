@@ -1,5 +1,5 @@
 import { messageOf } from "../thrown.js";
-import { ApiError, explainOlderServer } from "../errors.js";
+import { ApiError } from "../errors.js";
 import { get } from "../http.js";
 import { performance } from "../timers.js";
 import type { Wire } from "../wire.js";
@@ -147,12 +147,15 @@ export class QueueWorker {
       explain,
       protocol: PROTOCOL,
     };
-    const reply = await this.#claims
-      .post<Wire<"Claimed"> | undefined>(`/queues/${this.link.queue}/claim`, JSON.stringify(body), claim, {
+    const reply = await this.#claims.post<Wire<"Claimed"> | undefined>(
+      `/queues/${this.link.queue}/claim`,
+      JSON.stringify(body),
+      claim,
+      {
         ...sendOptions,
         heldMs: waitMs,
-      })
-      .catch(explainOlderServer("this worker"));
+      },
+    );
     if (explain && reply.attempts.length === 0) this.noteVerdict(reply.body?.verdicts?.[0]);
     this.receive(reply.attempts);
     return reply.attempts;

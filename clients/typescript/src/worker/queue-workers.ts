@@ -1,7 +1,7 @@
 // A running worker's parts, one for each queue, and the claims that choose between them.
 
 import { bounded } from "../bounds.js";
-import { ActaError, ApiError, explainOlderServer, ValidationError } from "../errors.js";
+import { ActaError, ApiError, ValidationError } from "../errors.js";
 import type { Declaration } from "../schedules.js";
 import { messageOf } from "../thrown.js";
 import { performance } from "../timers.js";
@@ -91,9 +91,10 @@ export class QueueWorkers {
   async register({ retry, scope, headers }: SendOptions): Promise<void> {
     for (const queue of this.#unregistered) {
       const body = JSON.stringify({ names: this.#options.handlers.names(queue + FAILURE_SUFFIX) });
-      await this.link
-        .sendUntraced({ method: "POST", path: `/queues/${queue}/on-failure`, body, retry, headers }, scope)
-        .catch(explainOlderServer("onFailure"));
+      await this.link.sendUntraced(
+        { method: "POST", path: `/queues/${queue}/on-failure`, body, retry, headers },
+        scope,
+      );
       this.#unregistered.delete(queue);
     }
     for (const schedule of this.#unstored) {
@@ -220,12 +221,15 @@ export class QueueWorkers {
       explain,
       protocol: PROTOCOL,
     };
-    const { body, attempts } = await this.#claims
-      .post<Wire<"ClaimedFromQueue"> | undefined>("/claim", JSON.stringify(fields), claim, {
+    const { body, attempts } = await this.#claims.post<Wire<"ClaimedFromQueue"> | undefined>(
+      "/claim",
+      JSON.stringify(fields),
+      claim,
+      {
         ...sendOptions,
         heldMs: waitMs,
-      })
-      .catch(explainOlderServer("this worker"));
+      },
+    );
     const queueWorker = this.all.find(({ link }) => link.queue === body?.queue);
     if (body && !queueWorker)
       throw new ActaError(`the server sent jobs of ${body.queue}, which this worker does not serve`);

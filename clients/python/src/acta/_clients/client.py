@@ -130,8 +130,8 @@ class Client(BaseClient):
         raises `ApiError`.
 
         With `timeout=0` it looks once; otherwise a silent server gets at least a second. It waits out an outage,
-        unless the client has a `timeout`. It waits on the server, but polls at least once a second on a server of
-        release 0.2, on a worker's background loop, and in `AsyncClient` beyond 100 waiting coroutines.
+        unless the client has a `timeout`. It waits on the server, but polls at least once a second on a worker's
+        background loop, and in `AsyncClient` beyond 100 waiting coroutines.
 
         In an async handler, use `AsyncClient.result`, because this call blocks an application's event loop. On the
         background loop, the awaited job's handler keeps running, and new jobs and later ones of the caller's name get

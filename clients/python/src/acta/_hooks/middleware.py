@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 from .._encryption.cipher import KEYS_VARIABLE, READABLE_VARIABLE, Cipher
 from .._items.new_items import copy_items
 from .._items.options import NewItem
-from .._items.typed import take_acceptance, with_mark
+from .._items.typed import as_typed, take_acceptance
 from .around import Around, Hook, name_of
 
 T = TypeVar("T")
@@ -200,7 +200,7 @@ class _Adding:
         if len(self.items) != self._count:
             raise ValueError("an enqueue hook has added or removed items; it may change them, or raise to refuse all")
         pairs = zip(self._cipher.encrypt_items(self.items), self._accepted, strict=True)
-        return [with_mark(item) if is_accepted else item for item, is_accepted in pairs]
+        return [as_typed(item) if is_accepted else item for item, is_accepted in pairs]
 
     def record(self, result: Any) -> None:
         self.seen.output = result

@@ -7,7 +7,6 @@ from typing import Any, cast
 from .._attachments.source import list_files
 from .._model.job import Added, Job, Staged
 from .options import NewItem, item_fields
-from .typed import CHECKED
 
 # The key under which `Task.item` names its queue for a spawn. It is no option, so `NewItem` does not declare it.
 TASK_QUEUE = "task_queue"
@@ -41,16 +40,14 @@ def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
             raise ValueError(f"items[{index}].cost must be an integer from 1 to {_MAX_COST}, not {cost!r}")
         if encoded.get("whileLive") and not ("dedupKey" in encoded or ("key" in encoded and encoded.get("unique"))):
             raise ValueError(f"items[{index}] has while_live, so it needs a dedup_key, or a key and unique")
-        if "typed" in encoded:
-            if not isinstance(typed := encoded["typed"], bool):
-                raise ValueError(f"items[{index}].typed must be True or False, not {typed!r}")
-            encoded.pop(CHECKED, None)
-            if not typed:
-                del encoded["typed"]
+        if not isinstance(typed := encoded.pop("typed", False), bool):
+            raise ValueError(f"items[{index}].typed must be True or False, not {typed!r}")
         if "after" in encoded:
             encoded["after"] = _dependency_names(index, encoded["after"])
         if files := list_files(encoded.pop("attachments", None)):
             encoded["attachments"] = files  # Until `upload_inputs` replaces them.
+        if typed:
+            encoded["typed"] = True
         batch.append(encoded)
     return batch
 
@@ -58,7 +55,7 @@ def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
 def _check_shape(index: int, item: object) -> None:
     if not isinstance(item, dict):
         raise TypeError(f"items[{index}] must be a dict such as {{'payload': ...}}")
-    if unknown := item.keys() - NewItem.__optional_keys__ - {TASK_QUEUE, CHECKED}:
+    if unknown := item.keys() - NewItem.__optional_keys__ - {TASK_QUEUE}:
         raise TypeError(f"items[{index}] has the unknown option {min(unknown)!r}; data belongs in 'payload'")
     if (metadata := item.get("metadata")) is not None and not isinstance(metadata, Mapping):
         raise TypeError(f"items[{index}].metadata must be a dict of strings, not a {type(metadata).__name__}")

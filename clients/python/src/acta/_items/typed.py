@@ -1,15 +1,11 @@
-"""The automatic mark of a payload that a task's type has accepted.
+"""Sets the option `typed` for a payload that a task's type has accepted.
 
-An application's items have no key for it, because they are compared, changed, and saved in steps that an older worker
-may replay. Servers, ledgers and relays of 0.4 refuse the field `typed`, so the mark becomes that only when it is sent.
+`Task.item` cannot set the option itself, because the application may still change the item's name or payload.
 """
 
-from typing import Any, cast
+from typing import Any
 
 from .options import NewItem
-
-# The mark's key in an item that has left the application's hands, also once that is encoded.
-CHECKED = "typechecked"
 
 
 class _Accepted(dict[str, Any]):
@@ -22,37 +18,25 @@ class _Accepted(dict[str, Any]):
 
 
 def accepted(name: str, payload: dict[str, Any]) -> dict[str, Any]:
-    """An equal payload, whose item gets the mark as long as it has this name and content."""
+    """An equal payload, whose item is typed as long as it keeps this name and content."""
     own = _Accepted(payload)
     own.fingerprint = _fingerprint(name, own)
     return own
 
 
 def take_acceptance(item: NewItem) -> bool:
-    """Give the item a plain payload, and return whether it deserves the mark."""
+    """Give the item a plain payload, and return whether its name and payload are still the accepted ones."""
     if not isinstance(payload := item.get("payload"), _Accepted):
         return False
     item["payload"] = dict(payload)
     return payload.fingerprint == _fingerprint(item.get("name"), payload)
 
 
-def with_mark(item: NewItem) -> NewItem:
-    return cast(NewItem, {**item, CHECKED: True})
-
-
-def has_marks(jobs: list[dict[str, Any]]) -> bool:
-    return any(CHECKED in job for job in jobs)
-
-
-def as_typed(job: dict[str, Any]) -> dict[str, Any]:
-    """An encoded item for a receiver that knows `typed`."""
-    return {**unmarked(job), "typed": True} if CHECKED in job else job
-
-
-def unmarked(job: dict[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in job.items() if name != CHECKED} if CHECKED in job else job
+def as_typed(item: NewItem) -> NewItem:
+    """The item with `typed` set, unless the application has set that option itself."""
+    return {**item, "typed": True} if item.get("typed") is None else item
 
 
 def _fingerprint(name: str | None, payload: dict[str, Any]) -> int:
-    """Not from the JSON, which a payload that the application has changed may lack."""
+    """Uses `repr`, because a changed payload may have no JSON form."""
     return hash((name, repr(payload)))

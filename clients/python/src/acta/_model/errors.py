@@ -1,7 +1,6 @@
 """Exceptions."""
 
 import builtins
-import re
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from functools import cache
@@ -226,27 +225,3 @@ def causes(error: BaseException) -> Iterator[BaseException]:
             yield error
             pending += error.exceptions if isinstance(error, EXCEPTION_GROUP) else ()
             pending += [] if error.__cause__ is None else [error.__cause__]
-
-
-def unknown_part(detail: str) -> str | None:
-    """The field that a server does not know, or "route". Released servers say so only in these words."""
-    if "no such route" in detail:
-        return "route"
-    match = re.search(r"unknown field `(\w+)`", detail)
-    return match[1] if match else None
-
-
-def refuses_typed(error: Exception) -> bool:
-    return isinstance(error, ApiError) and error.status == 400 and (error.field or "").rpartition(".")[2] == "typed"
-
-
-def is_from_older_server(error: ApiError) -> bool:
-    """Whether the server does not know the request at all."""
-    # Released servers take a new action of a robot for one of an operator, which has no `robot`.
-    return error.field == "protocol" or unknown_part(str(error)) in ("route", "protocol", "explain", "robot")
-
-
-def explain_missing_route(error: ApiError, feature: str) -> None:
-    if is_from_older_server(error):
-        detail = f"{feature} needs a newer server; upgrade `orchestrator` ({error})"
-        raise ApiError(detail, error.status, error.code) from None

@@ -59,8 +59,6 @@ class Request:
     is_wanted: Callable[[], bool] = field(default=lambda: True)
     # Set after a failed attempt that the server may have applied, or may still apply.
     is_in_doubt: bool = False
-    # Makes the body for a server that refuses the field `typed`.
-    unmarked_body: Callable[[], Any] | None = None
 
 
 @dataclass

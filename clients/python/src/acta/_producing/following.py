@@ -55,7 +55,7 @@ class Follower:
         self._start = monotonic() if started is None else started
         self._max_hold = min(_HOLD, (request_timeout or FOREVER) / 2)
         self._job: Job | None = None
-        # None from a server that holds no requests.
+        # Changes with the job's state, attempts and progress.
         self._version: str | None = None
 
     @property
@@ -75,15 +75,15 @@ class Follower:
         return self._wait(self._job, for_any_change=True) if self._job else self._read()
 
     def _wait(self, job: Job, for_any_change: bool) -> Operation[Job]:
-        seen = self._version, _progress_of(job)
-        pace, pause = _FIRST_PAUSE, 0 if self._version else _FIRST_PAUSE
+        seen = self._version
+        pace, pause = _FIRST_PAUSE, 0.0
         while (left := self._left()) > _LAST_READ:
             is_claimed = job.state in ("claimed", "running")
             may_hold = yield Pause(min(pause, left - _LAST_READ), self._id, self._limit == FOREVER, is_claimed)
-            hold = min(self._max_hold, self._left()) if may_hold and self._version else 0
+            hold = min(self._max_hold, self._left()) if may_hold else 0
             asked_at = monotonic()
             job = yield from self._read(hold, self._version if for_any_change else None)
-            if has_finished(job) or (for_any_change and (self._version, _progress_of(job)) != seen):
+            if has_finished(job) or (for_any_change and self._version != seen):
                 return job
             # The time that the server has held the request counts as the pause.
             pace = min(pace * 1.5, _MAX_PAUSE)
@@ -101,7 +101,3 @@ class Follower:
 
     def _left(self) -> float:
         return max(self._start + self._limit - monotonic(), 0)
-
-
-def _progress_of(job: Job) -> tuple[object, ...]:
-    return job.state, job.attempts, job.progress_text

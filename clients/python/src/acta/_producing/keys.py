@@ -71,10 +71,9 @@ def _on_job(
     try:
         found = yield limit(lookup)
     except ApiError as error:
-        if error.status != 404 or text in _RESERVED:
+        if error.code != "not-found" or text in _RESERVED:
             raise
-        # The error is of the kind that release 0.4 gave for this text as an id.
-        job_path(text)
+        job_path(text)  # Raises ValueError for text that no URL can hold, such as "..".
         raise unknown_id or ApiError(f"{text!r} is neither an id nor any job's key", 400, "invalid", "id") from None
     return (yield from operation(found["id"]))
 

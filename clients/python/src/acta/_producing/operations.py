@@ -9,7 +9,6 @@ from .._hooks.tracing import trace_headers
 from .._items.added import read_added
 from .._items.new_items import encode_items
 from .._items.options import NewItem
-from .._items.typed import as_typed, has_marks, unmarked
 from .._model.job import Added, Job
 from .._model.request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
 from .._model.wire import bare_names, fields, job_path, new_enqueue_key, segment
@@ -31,10 +30,7 @@ def add(
     headers = {"Idempotency-Key": key, **trace_headers(), **bare_names(path)}
     yield from upload_inputs(path, batch, idempotency_key)
     patience = PATIENCE + len(batch) / _ITEMS_PER_SECOND
-    body = {"items": list(map(as_typed, batch))}
-    request = Request("POST", f"{path}/items", body, headers=headers, patience=patience, started=started)
-    if has_marks(batch):
-        request.unmarked_body = lambda: {"items": list(map(unmarked, batch))}
+    request = Request("POST", f"{path}/items", {"items": batch}, headers=headers, patience=patience, started=started)
     return read_added(path, (yield request))
 
 

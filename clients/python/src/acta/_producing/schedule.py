@@ -8,7 +8,7 @@ from typing import Any, Literal, TypedDict
 from .._encryption.cipher import Cipher
 from .._items.new_items import copy_items, encode_items
 from .._items.options import NewItem
-from .._items.typed import as_typed, has_marks, take_acceptance, unmarked, with_mark
+from .._items.typed import as_typed, take_acceptance
 from .._model.json import snapshot
 from .._model.request import Operation, Request
 from .._model.wire import bare_names, parse_time, segment
@@ -84,10 +84,7 @@ class Declaration:
         self._headers = bare_names(path)
 
     def store(self) -> Operation[Schedule]:
-        request = Request("PUT", self.path, as_typed(self._body), headers=self._headers)
-        if has_marks([self._body]):
-            request.unmarked_body = lambda: unmarked(self._body)
-        return Schedule._parse((yield request))
+        return Schedule._parse((yield Request("PUT", self.path, self._body, headers=self._headers)))
 
 
 def store(
@@ -109,13 +106,12 @@ def _encode_item(cipher: Cipher, item: NewItem | None) -> dict[str, Any]:
     if others := {option for option, value in item.items() if value is not None}.difference(_ITEM_OPTIONS):
         raise TypeError(f"a scheduled item cannot have {min(others)!r}; its options are {', '.join(_ITEM_OPTIONS)}")
     is_accepted = take_acceptance(item)
-    (job,) = encode_items(cipher.encrypt_items([with_mark(item) if is_accepted else item]))
+    (job,) = encode_items(cipher.encrypt_items([as_typed(item) if is_accepted else item]))
     return {"job": job.pop("name", None), **job}
 
 
 def _encode_options(options: ScheduleOptions) -> dict[str, Any]:
     encoded: dict[str, Any] = {**options}
-    # A server without calendars refuses these fields even if they are empty.
     if holidays := _encode_holidays(encoded.pop("holidays", None)):
         encoded["holidays"] = holidays
     if (business_day := encoded.pop("business_day", None)) is not None:

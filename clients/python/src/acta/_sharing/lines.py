@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._model.errors import ApiError, refuses_typed
+from .._model.errors import ApiError
 from .request import Caller, Send, SharedRequest
 
 # Far below the server's limits: more would gain little, and a refused request is repeated for each caller.
@@ -22,8 +22,7 @@ _MAX_BYTES = 512 * 1024
 _MAX_WAIT = 0.025
 # So few concurrent calls gain nothing by waiting for each other.
 _MAX_UNSHARED_CALLS = 2
-# After the server has refused to share, this many calls go alone. By then the queue's `maxBacklog` may be gone, or the
-# server upgraded.
+# After the server has refused to share, this many calls go alone. By then the queue's `maxBacklog` may be gone.
 _CALLS_AFTER_REFUSAL = 200
 # A lane has an order and may be locked, uploads take their time, and references reach the other items of a request.
 _UNSHARED_FIELDS = {"lane", "attachments", "ref", "after"}
@@ -127,8 +126,8 @@ class Sharing:
             group.callers[0].ended.wait(_MAX_WAIT)
         else:
             error = SharedRequest(call, line.path, callers).send()
-            # The queue has a `maxBacklog`, or the server is too old to know the parameter or `typed`.
-            if isinstance(error, ApiError) and (error.field == "shared" or refuses_typed(error)):
+            # The queue has a `maxBacklog`.
+            if isinstance(error, ApiError) and error.field == "shared":
                 with self._lock:
                     line.unshared = _CALLS_AFTER_REFUSAL
         group.ended.set()

@@ -13,7 +13,6 @@ from typing import Any
 
 from .._hooks.tracing import Untraced, trace_headers
 from .._items.added import read_added
-from .._items.typed import as_typed
 from .._model.errors import ActaError, ApiError, Unavailable
 from .._model.job import Added
 from .._model.json import encode
@@ -37,7 +36,7 @@ class Caller:
     def __init__(self, item: dict[str, Any], ended: threading.Event) -> None:
         self.started = monotonic()
         # With the caller's trace context, which a shared request cannot have as a header.
-        self.json = encode({**trace_headers(), **as_typed(item)})
+        self.json = encode({**trace_headers(), **item})
         self.keys = {str(item[name]) for name in ("key", "dedupKey") if name in item}
         self.ended = ended
         self.has_met_outage = False

@@ -213,10 +213,7 @@ class Driver:
     def _move_clock(self, to: datetime | None = None) -> tuple[datetime, datetime | None]:
         """Move the clock and have the server do what is due. Returns its time, and that of a schedule's next tick."""
         if not self._has_clock:
-            raise ActaError(
-                "this server cannot skip time, which needs a new SQLite ledger and an orchestrator that has "
-                "`serve --test-clock`; leave out database_url, or upgrade the binary"
-            )
+            raise ActaError("this server cannot skip time, which needs a new SQLite ledger; leave out database_url")
         reply = self._client._http.request("POST", "/test/clock", {"to": timestamp("to", to)} if to else {})
         return parse_time(reply["now"]), parse_time(reply["nextTickAt"]) if reply.get("nextTickAt") else None
 

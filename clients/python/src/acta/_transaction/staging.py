@@ -10,7 +10,6 @@ from typing import Any, Literal, NamedTuple, TypeVar, cast
 from .._hooks.tracing import trace_headers
 from .._items.new_items import encode_items
 from .._items.options import NewItem
-from .._items.typed import as_typed, unmarked
 from .._model.errors import ActaError
 from .._model.job import Staged
 from .._model.json import encode
@@ -34,20 +33,21 @@ class Statement:
 T = TypeVar("T")
 Statements = Generator[Statement, Any, T]
 
-# Not `to_regprocedure`, which fails for a role that may not use the schema. The attributes are read from their
-# function's source, because a call would abort the transaction in a database without a ledger.
+# Not `to_regprocedure`, which fails for a role that may not use the schema.
 _PROBE = """SELECT CAST(json_build_array(
     EXISTS (SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
             WHERE n.nspname = 'acta' AND p.proname = 'enqueue_many'),
-    EXISTS (SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
-            WHERE n.nspname = 'acta' AND p.proname = '_attribute_kinds' AND strpos(p.prosrc, '"typed"') > 0),
     to_regclass(CAST(? AS text)) IS NOT NULL,
     extract(epoch FROM clock_timestamp())) AS text)"""
-# Through `to_json`, because the function's columns differ between releases.
-_ENQUEUE = """SELECT CAST(json_agg(to_json(added) ORDER BY ordinality) AS text)
-FROM acta.enqueue_many(CAST(? AS text), CAST(CAST(? AS text) AS json)) WITH ORDINALITY added"""
+# The format of the previous release. On an older ledger, `_ENQUEUE` adds nothing and returns NULL.
+_MIN_FORMAT = 19
+_ENQUEUE = f"""SELECT CAST(json_agg(to_json(added) ORDER BY ordinality) AS text)
+FROM acta.enqueue_many(CAST(? AS text), CAST(CAST(? AS text) AS json)) WITH ORDINALITY added
+WHERE (SELECT format FROM acta.ledger WHERE one) >= {_MIN_FORMAT}"""
 _WAKE = "SELECT CAST(acta.wake(CAST(? AS text)) AS text)"
 _MYSQL_NO_SUCH_TABLE = 1146
+
+OLD_LEDGER = "the ledger in this database is too old; upgrade `orchestrator`, and run `orchestrator migrate`"
 
 
 class NoLedger(ActaError):
@@ -78,19 +78,18 @@ class Staging:
         jobs = encode_items(items)
         if not jobs:
             return Written([])
-        has_ledger, knows_typed, has_outbox, now = False, False, True, datetime.now(timezone.utc)
+        has_ledger, has_outbox, now = False, True, datetime.now(timezone.utc)
         if dialect == "postgresql":
             probe = Statement(_PROBE, [self.quoted_table(dialect)], returns=True)
-            has_ledger, knows_typed, has_outbox, epoch = json.loads((yield probe))
+            has_ledger, has_outbox, epoch = json.loads((yield probe))
             now = datetime.fromtimestamp(epoch, timezone.utc)
         context = trace_headers()
         jobs = [{"payload": None, **context, **job} for job in jobs]
         if has_ledger and not self._forces_outbox:
-            jobs = list(map(as_typed if knows_typed else unmarked, jobs))
             return Written((yield from self._add_to_ledger(queue, jobs, now)))
         if not has_outbox:
             raise self.missing_table(dialect)
-        write = self._add_to_outbox(dialect, queue, list(map(as_typed, jobs)), now)
+        write = self._add_to_outbox(dialect, queue, jobs, now)
         if self.has_relay or (alias and alias == self.relayed_alias):
             return Written((yield from write))
         places = (yield from _sqlite_places(self.table)) if dialect == "sqlite" else {}
@@ -101,10 +100,12 @@ class Staging:
         raise self._missing_relay(dialect)
 
     def _add_to_ledger(self, queue: str, jobs: list[dict[str, Any]], now: datetime) -> Statements[list[Staged]]:
-        rows = json.loads((yield Statement(_ENQUEUE, [queue, encode(as_in_sql(jobs, now)).decode()], returns=True)))
+        rows = yield Statement(_ENQUEUE, [queue, encode(as_in_sql(jobs, now)).decode()], returns=True)
+        if rows is None:
+            raise ActaError(OLD_LEDGER)
         if self._wake:
             yield Statement(_WAKE, [queue], returns=True)
-        return [Staged(row["id"], row["created"], bool(row.get("payload_differs"))) for row in rows]
+        return [Staged(row["id"], row["created"], bool(row["payload_differs"])) for row in json.loads(rows)]
 
     def _add_to_outbox(
         self, dialect: Dialect, queue: str, jobs: list[dict[str, Any]], now: datetime
@@ -160,7 +161,7 @@ def _sqlite_places(table: str) -> Statements[dict[str, OutboxFile]]:
 
 
 def _with_table(places: dict[str, OutboxFile]) -> Statements[OutboxFile]:
-    """With attached databases this reads, so it comes after the write."""
+    """The file that has the table. Call it after the write, because it reads if databases are attached."""
     *earlier, (_, last) = places.items()
     for schema, file in earlier:
         quoted = schema.replace('"', '""')

@@ -9,7 +9,7 @@ from .._model.json import encode
 from .connection import Driver, diagnose
 from .faults import CANCEL_REQUESTED
 from .savepoints import TransactionEnded
-from .staging import Statement, Statements
+from .staging import OLD_LEDGER, Statement, Statements
 
 _STEP = "CAST(? AS text), CAST(? AS text), CAST(CAST(? AS text) AS bigint), CAST(? AS text)"
 _BEGIN = f"SELECT CAST(json_build_array(saved, value) AS text) FROM acta.begin_step({_STEP})"
@@ -32,7 +32,7 @@ FROM (SELECT CAST(CAST(? AS text) AS xid8) AS id) marked
 _PLAIN_STEP = "or else open the transaction inside a plain `step`, which runs at least once"
 _PROBLEMS = {
     "3F000": f"this database holds no ledger; pass a connection to the ledger's database, {_PLAIN_STEP}",
-    "42883": "the ledger in this database is too old; upgrade `orchestrator`, and run `orchestrator migrate`",
+    "42883": OLD_LEDGER,
     "42501": "this role may not use the ledger; have the ledger's owner run `SELECT acta.grant_to('ROLE')`",
 }
 

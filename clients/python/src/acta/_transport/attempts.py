@@ -1,23 +1,14 @@
 """Retries, deadlines and errors of one HTTP request."""
 
 import random
+import re
 from collections.abc import Callable
 from functools import cache
 from typing import Any
 
 import httpx
 
-from .._model.errors import (
-    ActaError,
-    ApiError,
-    BadAttachment,
-    CallTimedOut,
-    LeaseLost,
-    QueueFull,
-    Unavailable,
-    refuses_typed,
-    unknown_part,
-)
+from .._model.errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, QueueFull, Unavailable
 from .._model.json import encode
 from .._model.request import LONG_PATIENCE, MAX_PATIENCE, Request
 from .._model.wire import FOREVER
@@ -39,6 +30,8 @@ _SHORT_TRIES = 4
 _BYTES_PER_SECOND = 100_000
 # An internal error that a request itself causes would otherwise hold up its job for ever.
 _MAX_INTERNAL_ERRORS = 8
+# The version check. This client sends only valid values in these fields, so a server that refuses one is too old.
+_VERSION_FIELDS = re.compile(r"protocol|(items\[\d+\]\.)?typed")
 
 
 class Attempts:
@@ -125,9 +118,6 @@ class Attempts:
         if self._had_old_secret(outcome):
             return 0.0
         error = _error_of(outcome, self._endpoint)
-        if self._request.unmarked_body and refuses_typed(error):
-            self._content, self._request.unmarked_body = encode(self._request.unmarked_body()), None
-            return 0.0
         is_refused = isinstance(error, ApiError) and 400 <= error.status < 500
         if not (is_refused or (isinstance(outcome, httpx.TransportError) and is_unsent(outcome))):
             self._request.is_in_doubt = True
@@ -217,6 +207,8 @@ def _error_of(outcome: httpx.Response | httpx.TransportError, endpoint: Endpoint
         return unavailable
     if problem.get("code") == "lease-lost":
         return LeaseLost(detail)
-    if unknown_part(detail) in ("metadata", "cost", "typed"):
-        detail = "this option needs a newer server; upgrade `orchestrator`"
-    return ApiError(detail, status, problem.get("code", "unexpected"), problem.get("field"))
+    code, field = problem.get("code", "unexpected"), problem.get("field")
+    if _VERSION_FIELDS.fullmatch(field or ""):
+        detail = f"this client needs a newer server; upgrade `orchestrator serve` at {host} ({field}: {detail})"
+        return ApiError(detail, status, code)
+    return ApiError(detail, status, code, field)

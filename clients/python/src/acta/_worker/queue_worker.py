@@ -14,7 +14,7 @@ import httpx
 
 from .._hooks.middleware import Chain
 from .._hooks.tracing import Untraced
-from .._model.errors import ActaError, ApiError, explain_missing_route
+from .._model.errors import ActaError, ApiError
 from .._model.remainder import suggest
 from .._model.request import Operation
 from .._model.wire import FOREVER, Duration, bare_names, fields, parse_time
@@ -217,12 +217,8 @@ class QueueWorker:
         self.life.await_first_look()
         options.setdefault("timeout", _FIRST_TRY + (LONG_POLL if "wait" in body else 0))
         headers = claim.headers | self.life.headers
-        try:
-            with Untraced():
-                return self.post(path, body, headers=headers, retry_while=claim.should_retry, **options)
-        except ApiError as error:
-            explain_missing_route(error, "this worker")
-            raise
+        with Untraced():
+            return self.post(path, body, headers=headers, retry_while=claim.should_retry, **options)
 
     def accept(self, claim: Claim, reply: dict[str, Any], response: httpx.Response) -> list[Attempt]:
         """Take charge of the items in a claim's reply, and return those that this robot can run."""

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from .._hooks.tracing import Untraced
-from .._model.errors import ActaError, ApiError, Unavailable, explain_missing_route
+from .._model.errors import ActaError, ApiError, Unavailable
 from .._model.wire import FOREVER, bare_names, fields
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Declaration
@@ -102,13 +102,7 @@ class QueueWorkers:
         """Have the ledger keep final failures for the on-failure handlers."""
         while self._unregistered:
             path, body = self._unregistered[-1]._path, fields({"names": self._failure_names})
-            try:
-                self._first.http.send(
-                    "POST", f"{path}/on-failure", body, headers=bare_names(path), retry_while=retry_while
-                )
-            except ApiError as error:
-                explain_missing_route(error, "on_failure")
-                raise
+            self._first.http.send("POST", f"{path}/on-failure", body, headers=bare_names(path), retry_while=retry_while)
             self._unregistered.pop()
 
     def claim(self, count: int, wait: float, stopped: Stopped, explain: Explain | None = None) -> list[Attempt]:
@@ -131,7 +125,7 @@ class QueueWorkers:
         try:
             with Untraced():
                 self._first.http.send("POST", "/workers/stopping", {}, headers=self._first.life.headers)
-        except (ActaError, RuntimeError) as error:  # Servers of 0.4 lack the route. The poll then ends by itself.
+        except (ActaError, RuntimeError) as error:  # The poll then ends by itself.
             logger.debug("could not end the long poll: %s", error)
 
     def claim_more(self, queue_worker: QueueWorker, name: str, count: int, stopped: Stopped) -> list[Attempt]:

@@ -273,8 +273,7 @@ class Worker:
         Running jobs get the worker's `grace`. Then `Item.check` raises, or an async handler is cancelled, which
         releases its job. An async handler's running steps first get 5 more seconds. The jobs of handlers that have
         still not stopped are given back, and are due 5 seconds later, by when the process should have exited. `run`
-        returns within `grace` plus 8 seconds, even if the server is silent. An idle worker stops at once, or within 2
-        seconds on a server of release 0.4.
+        returns within `grace` plus 8 seconds, even if the server is silent. An idle worker stops at once.
 
         If a claim is unanswered, the worker repeats it once and releases its items, as a loop does. If that fails too,
         they return when their leases expire.

@@ -6,11 +6,10 @@ import { bounded } from "../../bounds.js";
 import { writeThrough } from "../../enqueue-hooks.js";
 import { ApiError, UnavailableError } from "../../errors.js";
 import { batchTryMs, paged, type Query } from "../../http.js";
-import { type CheckedItem, formatItems, hasMark, type NamedItem } from "../../items.js";
+import { type CheckedItem, formatItems, type NamedItem } from "../../items.js";
 import { type ChildCounts, type LinkedJob, toLinkedJob } from "../../job.js";
 import { bareNamesHeader } from "../../names.js";
 import { traceHeaders } from "../../tracing.js";
-import { sendMarked } from "../../typed.js";
 import type { Wire } from "../../wire.js";
 import { CallError, type Calls, type StepCall } from "./calls.js";
 import type { Journal } from "./journal.js";
@@ -94,9 +93,9 @@ export class Family {
         const headers = { ...traceHeaders(), ...bareNamesHeader(target.givenQueue) };
         const options = { headers, tryMs: batchTryMs(items.length) };
         const fields = { step: id.slice(SPAWN_PREFIX.length), queue: target.queue, detached };
-        const send = (withMarks: boolean) =>
-          journal.post<Wire<"Spawned">>("children", fields, ["items", formatItems(items, withMarks)], options);
-        saved = await journal.inTurn(() => sendMarked(items.some(hasMark), send));
+        saved = await journal.inTurn(() =>
+          journal.post<Wire<"Spawned">>("children", fields, ["items", formatItems(items)], options),
+        );
         return saved.ids.map((id) => ({ id }));
       });
     } catch (error) {

@@ -11,7 +11,6 @@ from ..._attachments.upload import upload_inputs
 from ..._hooks.tracing import trace_headers
 from ..._items.new_items import TASK_QUEUE, copy_items, encode_items
 from ..._items.options import NewItem
-from ..._items.typed import as_typed
 from ..._model.errors import ActaError, ApiError, Cancelled, LeaseLost
 from ..._model.request import LONG_PATIENCE
 from ..._model.wire import bare_names, job_path, qualify, queue_path
@@ -179,8 +178,7 @@ class _Spawn:
 
     def _post(self, part: Part, items: list[dict[str, Any]]) -> Any:
         attempt = self._attempt
-        jobs = list(map(as_typed, items))
-        body = {"fence": attempt.fence, "step": part.step, "detached": self._detached, "items": jobs}
+        body = {"fence": attempt.fence, "step": part.step, "detached": self._detached, "items": items}
         if part.queue != attempt.queue:
             body["queue"] = part.queue
         path, patience = f"{job_path(attempt.id)}/children", LONG_PATIENCE + len(items) / _SPAWNED_PER_SECOND
