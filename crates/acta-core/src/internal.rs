@@ -10,8 +10,8 @@ pub use crate::loops::relay::batch::{Deliverable, batches, cut, take_followers};
 pub use crate::loops::relay::row::Delivery;
 pub use crate::loops::relay::validation::Polled;
 pub use crate::model::attributes::{
-    MAX_METADATA, encode_attributes, follower, initial_attributes, mark_handled, set_follower, set_import,
-    with_stored_attributes,
+    MAX_METADATA, decode_attributes, encode_attributes, follower, initial_attributes, mark_handled, set_follower,
+    set_import, share_attributes,
 };
 pub use crate::model::definition::feature_of_definition;
 pub use crate::model::grouping::Signature;

@@ -21,13 +21,10 @@ mod admin;
 mod loops;
 mod wire;
 
-mod compat;
-
 #[doc(hidden)]
 pub mod internal;
 mod paths;
 
-pub use compat::names::root::*;
 pub use interface::changes::{self, Changes};
 pub use interface::store::Store;
 pub use memory::MemoryQueue;

@@ -12,31 +12,27 @@ pub mod error {
 
 /// Explanations of why a job is in its current state.
 pub mod explain {
-    pub use crate::compat::explain::{Explanation, Reason};
     pub use crate::model::explain::*;
 }
 
 /// The append-only history of failures, lost leases, waits and operator actions.
 pub mod history {
     pub use crate::model::ending::{EndReason, Interruptions};
-    pub use crate::model::history::{Entry, EventKind, EventKind as Happening};
+    pub use crate::model::history::{Entry, EventKind};
 }
 
 /// A job's immutable fields, mutable state and optional details.
 pub mod job {
-    pub use crate::compat::names::job::*;
     pub use crate::model::job::*;
 }
 
 /// Validated names, labels and namespaces.
 pub mod name {
-    pub use crate::compat::names::name::*;
     pub use crate::value::name::*;
 }
 
 /// Limits, job defaults and the back-off between attempts.
 pub mod policy {
-    pub use crate::compat::names::policy::*;
     pub use crate::model::definition::Definition;
     pub use crate::model::policy::*;
     pub use crate::model::queue_config::QueueSettings;
@@ -44,8 +40,6 @@ pub mod policy {
 
 /// The outbox relay's decisions: validation of rows, handling of rejections, and poll timing.
 pub mod relay {
-    pub use crate::compat::names::relay::*;
-    pub use crate::compat::relay::*;
     pub use crate::loops::relay::*;
 }
 
@@ -57,15 +51,12 @@ pub mod rows {
 
 /// The worker registry and per-minute throughput of a queue.
 pub mod stats {
-    pub use crate::compat::names::stats::*;
     pub use crate::model::stats::*;
 }
 
 /// The interface that every store implements.
 pub mod store {
     pub use crate::admin::copy::*;
-    pub use crate::compat::jobs::{Deliver, Deliveries, Enqueue, NewJob};
-    pub use crate::compat::names::store::*;
     pub use crate::interface::claim::{
         Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Outlook, Trace,
     };
@@ -84,7 +75,7 @@ pub mod store {
 
 /// A worker's decisions, as a state machine.
 pub mod worker {
-    pub use crate::loops::worker::{StopReason as Word, *};
+    pub use crate::loops::worker::*;
 }
 
 /// Dependencies and children: their limits, and the store requests that concern them.

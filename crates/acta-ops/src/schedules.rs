@@ -112,7 +112,8 @@ pub struct ScheduleRequest {
 }
 
 pub async fn store(ledger: &Ledger, queue: Namespace, name: Name, request: ScheduleRequest) -> Result<ScheduleView> {
-    let mut options = Definition::new(request.job.unwrap_or_else(|| name.clone())).with_timeout(request.timeout);
+    let mut options = Definition::new(request.job.unwrap_or_else(|| name.clone()));
+    options.timeout = request.timeout;
     (options.lane, options.priority, options.lease) = (request.lane, request.priority, request.lease);
     (options.max_attempts, options.retryable, options.backoff) =
         (request.max_attempts, request.retryable, request.backoff);

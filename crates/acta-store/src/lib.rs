@@ -17,8 +17,6 @@ mod bulk;
 mod caller;
 #[cfg(feature = "postgres")]
 mod certificate;
-#[cfg(feature = "rusqlite")]
-mod compat;
 #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 mod erased;
 pub mod failpoint;

@@ -476,7 +476,8 @@ fn define(what: u8, number: u8) -> Define {
         backoff: number.is_multiple_of(4).then_some(Backoff::None),
         lease: number.is_multiple_of(7).then(|| seconds(number % 9)),
         retention,
-        ..Definition::new(name(what % 4)).with_timeout((what > 224).then(|| seconds(number % 8)))
+        timeout: (what > 224).then(|| seconds(number % 8)),
+        ..Definition::new(name(what % 4))
     })
 }
 
@@ -495,7 +496,7 @@ fn picked(ids: &[JobId], pick: Pick) -> JobId {
 async fn ledger(store: &dyn Store) -> String {
     let mut text = String::new();
     let jobs = all_jobs(store).await.unwrap_or_else(|error| panic!("{error}"));
-    let has_links = jobs.iter().any(|found| found.job.identity.attributes().reference.is_some());
+    let has_links = jobs.iter().any(|found| found.job.identity.attributes.reference.is_some());
     for (index, found) in jobs.iter().enumerate() {
         let id = &found.job.identity.id;
         let item = serde_json::to_string(&Item::new(&found.namespace, &found.job)).unwrap_or_default();
@@ -520,7 +521,7 @@ async fn ledger(store: &dyn Store) -> String {
         // Providers that agree on an error would pass the comparison.
         let _ = writeln!(text, "  {:?}", store.diagnose(id.clone()).await.unwrap_or_else(|error| panic!("{error}")));
         if has_links {
-            let _ = writeln!(text, "  {:?} {}", found.job.identity.attributes(), workflows::describe(store, id).await);
+            let _ = writeln!(text, "  {:?} {}", found.job.identity.attributes, workflows::describe(store, id).await);
         }
     }
     let _ = writeln!(text, "{:?}", store.queues(QueueFilter { namespace: None, activity: Some(1_440) }).await);

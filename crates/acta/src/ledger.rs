@@ -350,6 +350,11 @@ impl Ledger {
         self.store().format().await?.require(name, since)
     }
 
+    /// Adds or replaces a limit of a queue. [`Queue::limits`](crate::ops::Queue::limits) has the other operations.
+    pub async fn set_limit(&self, queue: &str, limit: crate::Limit) -> Result<()> {
+        self.queue(queue)?.limits().set(limit).await
+    }
+
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
         self.check_schema(&batch.namespace, &batch.jobs).await?;
         self.store().add(batch).await

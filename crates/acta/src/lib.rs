@@ -7,7 +7,6 @@
 #![doc = include_str!(concat!("../", env!("CARGO_PKG_README")))]
 
 mod access;
-mod compat;
 mod context;
 mod encryption;
 mod enqueue;
@@ -40,8 +39,8 @@ pub use acta_core::limit::{Limit, LimitUsage, Quota, Rate, Windows};
 pub use acta_core::store::{Enqueued, Failure, Found, Operated, Outcome};
 pub use acta_core::worker::{Note, StopReason, Ticket};
 pub use acta_core::{
-    Attributes, FailedJob, Item, Job as StoredJob, ManualClock, OnDuplicate, OnLaneFailure, QueueConfig, QueuePolicy,
-    QueueSettings, store,
+    Attributes, FailedJob, Item, Job as StoredJob, ManualClock, OnDuplicate, OnLaneFailure, QueueConfig, QueueSettings,
+    store,
 };
 pub use acta_core::{
     Backoff, Clock, Definition, Error, Format, JobId, Json, Label, Name, Namespace, Process, Result, Span, State,

@@ -16,8 +16,8 @@ pub(super) struct Files(BTreeMap<JobId, Vec<AttachmentId>>);
 
 impl Files {
     pub(super) fn add(&mut self, part: &Contents) {
-        for job in part.jobs.values().map(|job| &job.identity).filter(|job| !job.attributes().attachments.is_empty()) {
-            self.0.insert(JobId::trusted(job.id.as_str()), job.attributes().attachments.clone());
+        for job in part.jobs.values().map(|job| &job.identity).filter(|job| !job.attributes.attachments.is_empty()) {
+            self.0.insert(JobId::trusted(job.id.as_str()), job.attributes.attachments.clone());
         }
     }
 

@@ -47,7 +47,7 @@ impl Waiters {
                 self.lanes.entry((queue.clone(), lane)).or_default().push(member);
             }
             let (relation, after) = if job.detail.awaits_dependencies() {
-                (Relation::Dependencies, identity.attributes().after.clone())
+                (Relation::Dependencies, identity.attributes.after.clone())
             } else if job.detail.awaits_children() {
                 (Relation::Children, Vec::new())
             } else {
@@ -144,7 +144,7 @@ async fn is_stranded(store: &dyn Store, waiter: &Waiter) -> Result<bool> {
         let job = store.outline(waiter.id.clone()).await?.job;
         let may_hold_lane = waiter.relation == Relation::Dependencies
             && job.identity.lane.is_some()
-            && !job.identity.attributes().always
+            && !job.identity.attributes.always
             && store.config(waiter.queue.clone()).await?.holds_lanes();
         if may_hold_lane && store.links(query).await?.links.iter().any(|link| link.status.is_failure()) {
             return Ok(false);

@@ -96,7 +96,7 @@ impl Define {
         check_lease(lease)?;
         check_budget(max_attempts)?;
         if let Self::Job(definition) = self {
-            check_timeout(definition.timeout())?;
+            check_timeout(definition.timeout)?;
         }
         if let Some(priority) = priority.filter(|&priority| priority > MAX_PRIORITY) {
             let why = format!("is not between 0 and {MAX_PRIORITY}");

@@ -94,7 +94,7 @@ impl Scan {
             && self.is_handled.is_none_or(|wanted| wanted == job.handled().is_some())
             && self.is_cancelled.is_none_or(|wanted| wanted == (state == State::Cancelled))
             && self.code.as_ref().is_none_or(|wanted| code == Some(wanted))
-            && self.import().is_none_or(|id| job.identity.attributes().import().is_some_and(|own| own.as_str() == id))
+            && self.import().is_none_or(|id| job.identity.attributes.import().is_some_and(|own| own.as_str() == id))
             && self.group.as_deref().is_none_or(is_in)
             && self.text.as_ref().is_none_or(|search| search.matches(job))
     }

@@ -11,7 +11,6 @@ use super::parts::{PartReceiver, PartSender};
 use super::scan::{Sieve, Sifted};
 #[allow(clippy::wildcard_imports, reason = "the calls use every type of this folder")]
 use super::*;
-use crate::compat::store::{self as released, Deliver, Enqueue, Explanation};
 use crate::model::{
     ChildCounts, Diagnosis, Entry, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Queue, QueueConfig,
     Trend,
@@ -25,7 +24,6 @@ forwardable!(
     /// A durable ledger. Each operation is atomic, and durable once it returns successfully.
     ///
     /// A wrapper should forward every method. A default implementation calls other methods or fails as unsupported.
-    /// Where a method replaces a deprecated one, implement either: the default of each calls the other.
     #[async_trait]
     pub trait Store: Send + Sync {
         /// Whether concurrent calls run in parallel rather than one at a time.
@@ -35,14 +33,14 @@ forwardable!(
 
         /// Adds jobs atomically, creating the queue if needed. Returns one result per job, in order.
         async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-            released::add(self, batch).await
+            Err(Error::unsupported("add"))
         }
 
         /// Like [`Store::add`], and skips each job whose delivery key was already accepted or closed.
         ///
         /// The delivery key is also the deduplication key of a job that has none. It stays taken as long as a tombstone.
         async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
-            released::add_once(self, namespace, jobs).await
+            Err(Error::unsupported("add_once"))
         }
 
         /// Like [`Store::add`], and adds nothing if it is a repeat. It refuses a key that a different request has used.
@@ -59,7 +57,7 @@ forwardable!(
 
         /// Keeps the deliveries with these keys from being accepted, unless they already were. Returns one result each.
         async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
-            released::close_deliveries(self, namespace, keys).await
+            Err(Error::unsupported("close_deliveries"))
         }
 
         /// Adds children of a claimed job and saves their ids as its step, atomically.
@@ -168,7 +166,7 @@ forwardable!(
         /// A shared limit changes in all of its queues, which are also created if needed. The result is false too if
         /// the settings of one of those queues have changed concurrently.
         async fn swap_config(&self, namespace: Namespace, expected: QueueConfig, config: QueueConfig) -> Result<bool> {
-            released::swap_config(self, namespace, expected, config).await
+            Err(Error::unsupported("swap_config"))
         }
 
         /// Lets no job of the partition `key`, which is `LIMIT:VALUE`, start before `until`. An existing hold that ends
@@ -230,7 +228,7 @@ forwardable!(
 
         /// Explains a job's state and what will change it.
         async fn diagnose(&self, id: JobId) -> Result<Diagnosis> {
-            released::diagnose(self, id).await
+            Err(Error::unsupported("diagnose"))
         }
 
         /// A job's log from a byte offset on.
@@ -284,7 +282,7 @@ forwardable!(
 
         /// A page of the matching jobs.
         async fn search(&self, query: JobQuery) -> Result<Page> {
-            released::search(self, query).await
+            Err(Error::unsupported("search"))
         }
 
         /// Like [`Store::search`], with a limit of up to 10,000. It may pass over jobs that cannot pass the sieve.
@@ -370,12 +368,12 @@ forwardable!(
 
         /// The settings of a queue; the defaults if the queue does not exist.
         async fn config(&self, namespace: Namespace) -> Result<QueueConfig> {
-            released::config(self, namespace).await
+            Err(Error::unsupported("config"))
         }
 
         /// [`Store::config`] for each of these queues, in order, without the lease and the retention.
         async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
-            released::policies(self, queues).await
+            Err(Error::unsupported("policies"))
         }
 
         /// The partitions of a queue's limits that have running jobs or recent starts.
@@ -557,44 +555,6 @@ forwardable!(
         /// The jobs of a queue that have files.
         async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
             Err(Error::unsupported("jobs_with_attachments"))
-        }
-
-        // The earlier forms of calls. A store implements either form, and the other form's default delegates to it.
-
-        #[doc(hidden)]
-        #[deprecated = "use `add`"]
-        async fn enqueue(&self, batch: Enqueue) -> Result<Vec<Enqueued>> {
-            released::enqueue(self, batch).await
-        }
-
-        #[doc(hidden)]
-        #[deprecated = "use `add_once` and `close_deliveries`"]
-        async fn deliver(&self, deliver: Deliver) -> Result<Vec<Delivered>> {
-            released::deliver(self, deliver).await
-        }
-
-        #[doc(hidden)]
-        #[deprecated = "use `search`"]
-        async fn jobs(&self, filter: JobFilter) -> Result<Page> {
-            released::jobs(self, filter).await
-        }
-
-        #[doc(hidden)]
-        #[deprecated = "use `diagnose`"]
-        async fn explain(&self, id: JobId) -> Result<Explanation> {
-            released::explain(self, id).await
-        }
-
-        #[doc(hidden)]
-        #[deprecated = "use `policies`"]
-        async fn policy(&self, namespace: Namespace) -> Result<QueueConfig> {
-            released::policy(self, namespace).await
-        }
-
-        #[doc(hidden)]
-        #[deprecated = "use `swap_config`"]
-        async fn swap_policy(&self, namespace: Namespace, expected: QueueConfig, policy: QueueConfig) -> Result<bool> {
-            released::swap_policy(self, namespace, expected, policy).await
         }
     }
 );

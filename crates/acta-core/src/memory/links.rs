@@ -50,7 +50,7 @@ pub(crate) struct Edges {
 impl Edges {
     pub(crate) fn add(&mut self, contents: &Contents) {
         for job in contents.jobs.values() {
-            let (id, after) = (&job.identity.id, &job.identity.attributes().after);
+            let (id, after) = (&job.identity.id, &job.identity.attributes.after);
             for dependency in after {
                 self.dependencies.entry(id.clone()).or_default().push(dependency.clone());
                 self.dependents.entry(dependency.clone()).or_default().push(id.clone());
@@ -197,7 +197,7 @@ impl MemoryQueue {
 
     /// The jobs that the one in `row` waits for.
     fn awaited(&mut self, row: u64) -> Result<Vec<JobId>> {
-        Ok([&self.children(row)?[..], &self.at(row)?.identity.attributes().after].concat())
+        Ok([&self.children(row)?[..], &self.at(row)?.identity.attributes.after].concat())
     }
 }
 
@@ -227,12 +227,12 @@ impl Links for MemoryQueue {
     }
 
     fn failed_dependency(&mut self, row: u64) -> Result<Option<(JobId, LinkStatus)>> {
-        let mut all = self.at(row)?.identity.attributes().after.iter().map(|id| (id.clone(), self.status(id)));
+        let mut all = self.at(row)?.identity.attributes.after.iter().map(|id| (id.clone(), self.status(id)));
         Ok(all.find(|(_, status)| status.is_failure()))
     }
 
     fn unfinished(&mut self, row: u64, are_children: bool, limit: usize) -> Result<Vec<JobId>> {
-        let all = if are_children { self.children(row)? } else { self.at(row)?.identity.attributes().after.clone() };
+        let all = if are_children { self.children(row)? } else { self.at(row)?.identity.attributes.after.clone() };
         Ok(all.into_iter().filter(|id| self.status(id) == LinkStatus::Unfinished).take(limit).collect())
     }
 

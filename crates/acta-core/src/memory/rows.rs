@@ -180,9 +180,11 @@ impl Rows for MemoryQueue {
 
     fn save_handled(&mut self, row: u64, mark: Option<&crate::model::Handled>) -> Result<()> {
         let identity = &mut self.at_mut(row)?.identity;
-        let attributes =
-            crate::model::Attributes { handled: mark.cloned().map(Box::new), ..identity.attributes().clone() };
-        *identity = identity.clone().with_attributes(attributes);
+        let attributes = crate::model::Attributes {
+            handled: mark.cloned().map(Box::new),
+            ..crate::model::Attributes::clone(&identity.attributes)
+        };
+        identity.attributes = attributes.into();
         Ok(())
     }
 

@@ -13,6 +13,9 @@ pub const MAX_METADATA: usize = 32;
 /// The most bytes in the keys and values of a job's metadata.
 const MAX_METADATA_BYTES: usize = 4_096;
 
+/// Most jobs have no attributes, and share this value.
+static NONE: LazyLock<Arc<Attributes>> = LazyLock::new(Arc::default);
+
 /// Optional values that are set at enqueue. Every provider stores them as one JSON object, so a new one needs no new
 /// column.
 // The rare values are boxed, because an import holds all its jobs in memory.
@@ -129,7 +132,7 @@ pub fn mark_handled(at: Timestamp, actor: Option<Label>, note: Option<String>) -
 impl Identity {
     pub(crate) fn handled(&self, job: &crate::model::JobState) -> Option<&Handled> {
         let is_current = |mark: &&Handled| job.state == State::Failed && job.finished_at <= Some(mark.at);
-        self.attributes().handled.as_deref().filter(is_current)
+        self.attributes.handled.as_deref().filter(is_current)
     }
 }
 
@@ -142,7 +145,7 @@ impl Job {
     /// Whether the job's import was cancelled, and nobody has asked for the job since. It then starts no new attempt.
     #[doc(hidden)]
     pub fn is_withdrawn(&self) -> bool {
-        self.identity.attributes().withdrawn || self.detail.is_withdrawn()
+        self.identity.attributes.withdrawn || self.detail.is_withdrawn()
     }
 }
 
@@ -232,15 +235,13 @@ impl Attributes {
 
     /// Whether no attribute is set.
     pub fn is_empty(&self) -> bool {
-        // Each enqueue calls this for every job, so avoid building and dropping a default value each time.
-        static NONE: LazyLock<Attributes> = LazyLock::new(Attributes::default);
-        *self == *NONE
+        *self == **NONE
     }
 }
 
 /// The name of the token that added the job in order to follow it.
 pub fn follower(job: &Identity) -> Option<&Name> {
-    job.attributes().follower.as_deref()
+    job.attributes.follower.as_deref()
 }
 
 /// Sets the [`follower`] of a new job.
@@ -258,9 +259,14 @@ pub fn encode_attributes(attributes: &Attributes) -> Option<String> {
     (!attributes.is_empty()).then(|| serde_json::json!(attributes).to_string())
 }
 
-/// Gives a job its stored attributes. Unreadable ones are ignored, so that they cannot block claims.
-pub fn with_stored_attributes(job: Identity, stored: Option<&str>) -> Identity {
-    job.with_attributes(stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default())
+/// Reads the stored form of attributes. Unreadable ones are ignored, so that they cannot block claims.
+pub fn decode_attributes(stored: Option<&str>) -> Arc<Attributes> {
+    stored.and_then(|text| serde_json::from_str(text).ok()).map_or_else(|| Arc::clone(&NONE), Arc::new)
+}
+
+/// A copy for a job's [`Identity`].
+pub fn share_attributes(attributes: &Attributes) -> Arc<Attributes> {
+    if attributes.is_empty() { Arc::clone(&NONE) } else { Arc::new(attributes.clone()) }
 }
 
 /// The attributes that a job was enqueued with.
@@ -274,7 +280,7 @@ pub fn initial_attributes(job: &Identity) -> Attributes {
         parent: None,
         depth: None,
         follower: None,
-        ..job.attributes().clone()
+        ..Attributes::clone(&job.attributes)
     }
 }
 
@@ -287,6 +293,6 @@ pub(crate) fn tick_in(key: &Label) -> Option<Timestamp> {
 impl Identity {
     /// The time that the job stands for, such as its schedule's tick. It stays the same over retries and restarts.
     pub fn scheduled_at(&self) -> Option<Timestamp> {
-        self.attributes().scheduled_at.or_else(|| tick_in(self.dedup_key.as_ref()?))
+        self.attributes.scheduled_at.or_else(|| tick_in(self.dedup_key.as_ref()?))
     }
 }

@@ -161,7 +161,7 @@ impl Identity {
     /// How often the job was given back.
     pub fn interruptions(&self) -> &Interruptions {
         static NONE: Interruptions = Interruptions(BTreeMap::new());
-        self.attributes().interruptions.as_deref().unwrap_or(&NONE)
+        self.attributes.interruptions.as_deref().unwrap_or(&NONE)
     }
 }
 

@@ -1,8 +1,10 @@
 //! A job's immutable fields, mutable state and optional details.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Backoff, Effect, QueueSettings, RETENTION, Span, Step};
+use crate::model::{Attributes, Backoff, Effect, QueueSettings, RETENTION, Span, Step};
 use crate::value::{JobId, Json, Label, Name, State, Timestamp, Traceparent};
 
 /// A complete job record.
@@ -18,8 +20,8 @@ pub struct Job {
     pub detail: Detail,
 }
 
-/// The immutable fields of a job, written once at enqueue. More are in [`Identity::attributes`].
-#[derive(Clone, Debug, Eq)]
+/// The immutable fields of a job, written once at enqueue.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The public id.
     pub id: JobId,
@@ -41,6 +43,8 @@ pub struct Identity {
     pub lease: Option<Span>,
     /// The job's W3C trace context.
     pub traceparent: Option<Traceparent>,
+    /// The options that few jobs have.
+    pub attributes: Arc<Attributes>,
 }
 
 /// The numeric id of a lane within a ledger.

@@ -70,12 +70,12 @@ impl Detail {
 impl Identity {
     /// The job that spawned this one.
     pub fn parent(&self) -> Option<&JobId> {
-        self.attributes().parent.as_deref()
+        self.attributes.parent.as_deref()
     }
 
     /// The parent, unless the job was spawned detached.
     pub fn awaiting_parent(&self) -> Option<&JobId> {
-        self.attributes().depth.and(self.parent())
+        self.attributes.depth.and(self.parent())
     }
 }
 

@@ -126,7 +126,7 @@ impl<R: Rows> Rules<'_, R> {
     /// Saves an operator's payload, which no producer's type has checked.
     fn replace_payload(&mut self, row: u64, job: &Identity, payload: &Json) -> Result<()> {
         self.rows.save_payload(row, payload)?;
-        if job.attributes().typed { self.rows.forget_typed(row) } else { Ok(()) }
+        if job.attributes.typed { self.rows.forget_typed(row) } else { Ok(()) }
     }
 
     pub(super) fn cancel_unclaimed(&mut self, id: &JobId, by: &Amendments) -> Result<Operated> {
@@ -192,14 +192,14 @@ impl<R: Rows> Rules<'_, R> {
             && record.id != identity.id
             && record.expires_at.is_none_or(|expires| expires > self.now)
         {
-            let (mut is_debounced, mut is_live) = (identity.attributes().replaces(), false);
+            let (mut is_debounced, mut is_live) = (identity.attributes.replaces(), false);
             if record.expires_at.is_none() {
                 let (row, job_state) = self.find(&record.id)?;
                 let owner = self.rows.outline(row)?;
                 if job.holds_lane() && owner.lane == identity.lane && job_state.fence == 0 {
                     return Ok(());
                 }
-                (is_debounced, is_live) = (is_debounced || owner.attributes().replaces(), !job_state.state.is_final());
+                (is_debounced, is_live) = (is_debounced || owner.attributes.replaces(), !job_state.state.is_final());
             }
             let why = if is_debounced {
                 format!("the later job {} has replaced it; mark it as handled, or add its payload again", record.id)
@@ -281,7 +281,7 @@ impl<R: Rows> Rules<'_, R> {
         self.withdraw_failure(&identity, job_state)?;
         let is_linked = self.rows.links().map_or(Ok(false), |links| links.is_linked(row))?;
         // A job that holds its lane does not wait for its dependencies: one may have been restarted behind it.
-        let waits = !identity.attributes().after.is_empty() && !job_state.holds_lane();
+        let waits = !identity.attributes.after.is_empty() && !job_state.holds_lane();
         let place = if job_state.holds_lane() || is_linked { job_state.place } else { self.next_place()? };
         let mut event = Event::RestartNow;
         if job_state.holds_lane() {

@@ -9,7 +9,7 @@ use crate::value::{Label, Result, Timestamp, digest};
 /// Whether `new` replaces the job that has its key, rather than running after it. A job that a parent awaits, or that
 /// has dependencies or files, is tied to its sender and is never replaced.
 pub fn is_replaced_by(identity: &Identity, job: &JobState, new: &JobSpec) -> bool {
-    let attributes = identity.attributes();
+    let attributes = &identity.attributes;
     let is_tied = attributes.depth.is_some() || !attributes.after.is_empty() || !attributes.attachments.is_empty();
     job.is_replaceable() && identity.name == new.name && !is_tied
 }

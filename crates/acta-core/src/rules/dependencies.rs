@@ -104,7 +104,7 @@ impl<R: Rows> Rules<'_, R> {
         keeps_steps: bool,
     ) -> Result<()> {
         let id = &identity.id;
-        if identity.attributes().are_linked()
+        if identity.attributes.are_linked()
             && let Some((_, why)) = self.obstacle(row, identity, !job.holds_lane())?
         {
             return Err(refused(

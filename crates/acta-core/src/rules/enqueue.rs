@@ -149,13 +149,9 @@ impl<R: Rows> Rules<'_, R> {
                 .or(jobdef.and_then(|of| of.backoff)),
             lease: new.lease,
             traceparent: new.traceparent.clone(),
+            attributes: crate::model::share_attributes(&new.attributes),
         };
-        Ok(Job {
-            row,
-            identity: identity.with_attributes(new.attributes.clone()),
-            standing: job_state,
-            detail: Detail::default(),
-        })
+        Ok(Job { row, identity, standing: job_state, detail: Detail::default() })
     }
 
     /// Adds a job whose deduplication key, if any, is free.

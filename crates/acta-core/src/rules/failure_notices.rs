@@ -22,7 +22,7 @@ impl<R: Rows> Rules<'_, R> {
         }
         let notice = Notice {
             queue: self.rows.queue().namespace.clone(),
-            attributes: encode_attributes(job.attributes()),
+            attributes: encode_attributes(&job.attributes),
             exception: serde_json::to_string(&self.rows.detail(row)?.exception).unwrap_or_default(),
             payload: job.payload.as_str().to_owned(),
             id: job.id,

@@ -94,7 +94,7 @@ impl<R: Rows> Rules<'_, R> {
         {
             return Ok(Some((PARENT_CANCELLED, format!("its parent {parent} was cancelled"))));
         }
-        if !needs_dependencies || job.attributes().always {
+        if !needs_dependencies || job.attributes.always {
             return Ok(None);
         }
         Ok(self.links()?.failed_dependency(row)?.map(|(id, status)| {

@@ -39,7 +39,7 @@ impl<R: Rows> Rules<'_, R> {
 
     pub(super) fn finish_withdrawal(&mut self, id: &JobId, by: &Amendments) -> Result<Operated> {
         let (row, job) = self.find(id)?;
-        if self.rows.outline(row)?.attributes().withdrawn { self.withdraw(id, by) } else { Ok(unchanged(&job)) }
+        if self.rows.outline(row)?.attributes.withdrawn { self.withdraw(id, by) } else { Ok(unchanged(&job)) }
     }
 
     pub(super) fn adopt_row(&mut self, id: &JobId) -> Result<Operated> {
@@ -49,7 +49,7 @@ impl<R: Rows> Rules<'_, R> {
         }
         let identity = self.rows.outline(row)?;
         self.lift_withdrawal(row, &identity)?;
-        Ok(Operated { changed: identity.attributes().withdrawn, ..unchanged(&job) })
+        Ok(Operated { changed: identity.attributes.withdrawn, ..unchanged(&job) })
     }
 
     pub(super) fn reinstate(&mut self, id: &JobId) -> Result<Operated> {
@@ -64,7 +64,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     pub(super) fn lift_withdrawal(&mut self, row: u64, job: &Identity) -> Result<()> {
-        if job.attributes().withdrawn { self.rows.save_withdrawn(row, false) } else { Ok(()) }
+        if job.attributes.withdrawn { self.rows.save_withdrawn(row, false) } else { Ok(()) }
     }
 
     fn give_up_key(&mut self, job: &Identity) -> Result<()> {

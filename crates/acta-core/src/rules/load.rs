@@ -193,7 +193,7 @@ impl Load {
 }
 
 pub(super) fn cost_of(job: &Identity) -> i64 {
-    job.attributes().cost.unwrap_or(1).into()
+    job.attributes.cost.unwrap_or(1).into()
 }
 
 impl<R: Rows> Rules<'_, R> {

@@ -51,7 +51,6 @@ pub(crate) mod turns;
 pub(crate) mod waits;
 
 pub use crate::value::digest::digest;
-pub(crate) use enqueue::check_batch_size;
 pub use fencing::Refusal;
 pub(crate) use rows::Rows;
 pub(crate) use spawn::Lineage;
@@ -270,7 +269,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         let identity = self.rows.outline(row)?;
         let Some(key) = &identity.dedup_key else { return Ok(()) };
         let Some(record) = self.rows.key(key)?.filter(|record| record.id == identity.id) else { return Ok(()) };
-        if identity.attributes().replaces() && self.keeps_traces()? {
+        if identity.attributes.replaces() && self.keeps_traces()? {
             self.rows.save_key(key, &KeyRecord { digest: KeyRecord::RELEASED, expires_at: None, ..record })
         } else {
             self.rows.remove_key(key)

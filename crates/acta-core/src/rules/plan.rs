@@ -83,7 +83,7 @@ impl Plan {
             once: !state.retryable,
             timeout: state.timeout(),
             late: late_ms.filter(|millis| *millis > 0 && state.timeout_at().is_some()).map(Span::from_millis),
-            typed: job.identity.attributes().typed && may_await_deploy(job),
+            typed: job.identity.attributes.typed && may_await_deploy(job),
             was_interrupted: interruptions.count(EndReason::Interrupted) > 0,
             often_interrupted: interruptions.count(EndReason::Interrupted) >= OFTEN,
         }

@@ -82,7 +82,7 @@ impl<R: Rows> Rules<'_, R> {
     fn stays_open(&mut self, row: u64, job_state: &JobState, identity: &Identity) -> Result<bool> {
         let is_open = match job_state.state {
             State::Failed => identity.handled(job_state).is_none(),
-            State::Cancelled if !identity.attributes().after.is_empty() => {
+            State::Cancelled if !identity.attributes.after.is_empty() => {
                 let failed = self.rows.links().map(|links| links.failed_dependency(row)).transpose()?.flatten();
                 failed.is_none() && self.rows.detail(row)?.is_cancelled_by_dependency()
             }

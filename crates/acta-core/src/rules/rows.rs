@@ -80,22 +80,23 @@ pub trait Rows {
     /// Sets or removes the [`Identity::interruptions`] of the job in `row`.
     fn save_interruptions(&mut self, row: u64, counts: Option<&Interruptions>) -> Result<()> {
         let identity = self.identity(row)?;
-        let attributes = Attributes { interruptions: counts.cloned().map(Box::new), ..identity.attributes().clone() };
-        if_supported(self.save_identity(row, &identity.with_attributes(attributes)))
+        let attributes =
+            Attributes { interruptions: counts.cloned().map(Box::new), ..Attributes::clone(&identity.attributes) };
+        if_supported(self.save_identity(row, &Identity { attributes: attributes.into(), ..identity }))
     }
     /// Removes the attribute `typed` of the job in `row`.
     #[doc(hidden)]
     fn forget_typed(&mut self, row: u64) -> Result<()> {
         let identity = self.identity(row)?;
-        let attributes = Attributes { typed: false, ..identity.attributes().clone() };
-        self.save_identity(row, &identity.with_attributes(attributes))
+        let attributes = Attributes { typed: false, ..Attributes::clone(&identity.attributes) };
+        self.save_identity(row, &Identity { attributes: attributes.into(), ..identity })
     }
     /// Sets or removes the attribute `withdrawn` of the job in `row`.
     #[doc(hidden)]
     fn save_withdrawn(&mut self, row: u64, withdrawn: bool) -> Result<()> {
         let identity = self.identity(row)?;
-        let attributes = Attributes { withdrawn, ..identity.attributes().clone() };
-        if_supported(self.save_identity(row, &identity.with_attributes(attributes)))
+        let attributes = Attributes { withdrawn, ..Attributes::clone(&identity.attributes) };
+        if_supported(self.save_identity(row, &Identity { attributes: attributes.into(), ..identity }))
     }
     /// Changes the key and the deduplication key of the job in `row`.
     #[doc(hidden)]

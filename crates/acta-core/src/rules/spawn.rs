@@ -36,7 +36,7 @@ impl<R: Rows> Rules<'_, R> {
             return Spawned::from_step(&saved).map(Err);
         }
         self.rows.step_counts(row)?.check_room_for(&spawn.step_name())?;
-        let Attributes { depth, metadata, .. } = self.rows.outline(row)?.attributes().clone();
+        let Attributes { depth, metadata, .. } = Attributes::clone(&self.rows.outline(row)?.attributes);
         let depth = (!spawn.detached).then_some(depth.unwrap_or(0) + 1);
         let earlier = self.links()?.child_count(row)?;
         if depth > Some(MAX_DEPTH) {

@@ -23,9 +23,9 @@ pub(super) static TIMED_OUT_MARK: LazyLock<i64> = LazyLock::new(|| timed_out().m
 impl<R: Rows> Rules<'_, R> {
     /// The deadline of an attempt that starts now, by the timeout of the job, its definition or its queue.
     pub(super) fn deadline_of(&mut self, job: &Identity) -> Result<Option<Timestamp>> {
-        let mut timeout = job.attributes().timeout;
+        let mut timeout = job.attributes.timeout;
         if let (None, Some(name)) = (timeout, &job.name) {
-            timeout = self.rows.definition(name)?.and_then(|definition| definition.timeout());
+            timeout = self.rows.definition(name)?.and_then(|definition| definition.timeout);
         }
         Ok(timeout.or(self.policy()?.timeout).map(|timeout| self.now.plus_ms(timeout.as_millis())))
     }

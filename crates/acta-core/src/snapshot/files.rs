@@ -69,7 +69,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     pub(super) fn take_uploads(&mut self, loaded: &MemoryQueue, before: &Common) -> Result<()> {
         let (contents, now, mut taken) = (loaded.contents(), self.clock.now(), Vec::new());
         for job in contents.jobs.range(before.last_number + 1..).map(|(_, job)| job) {
-            let uploads = &job.identity.attributes().attachments;
+            let uploads = &job.identity.attributes.attachments;
             if !uploads.is_empty() {
                 let inputs = files::take_inputs(self.files()?, &contents.queue.namespace, uploads, now)?;
                 taken.extend(inputs.into_iter().map(|file| (file, (&job.identity.id, job.row))));

@@ -154,7 +154,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
             jobs.retain(|(_, job)| {
                 job.standing.state == State::Cancelled
                     && job.detail.is_cancelled_by_dependency()
-                    && !job.identity.attributes().after.iter().any(|id| graph.status(id).is_failure())
+                    && !job.identity.attributes.after.iter().any(|id| graph.status(id).is_failure())
             });
             jobs.sort_by_key(|(_, job)| job.row);
             jobs.truncate(MAX_LISTED_DEPENDENTS);

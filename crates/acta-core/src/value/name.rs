@@ -6,23 +6,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::compat::slots::TimeoutSlot;
 use crate::value::{Error, State};
 
 /// The name of a queue, a plain namespace, a job definition or a signal: `[A-Za-z0-9][A-Za-z0-9._-]{0,99}`.
 ///
 /// A store rejects a name that differs from an existing one only by case.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name {
-    text: Arc<str>,
-    pub(crate) slot: TimeoutSlot,
-}
-
-impl fmt::Debug for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Name").field(&self.text).finish()
-    }
-}
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Name(Arc<str>);
 
 impl Name {
     /// Validates `text`. `what` names the field in the error.
@@ -39,12 +29,12 @@ impl Name {
 
     /// Wraps previously validated text without checking it.
     pub fn trusted(text: impl Into<Arc<str>>) -> Self {
-        Self { text: text.into(), slot: TimeoutSlot::EMPTY }
+        Self(text.into())
     }
 
     /// The name's text.
     pub fn as_str(&self) -> &str {
-        &self.text
+        &self.0
     }
 }
 

@@ -255,7 +255,8 @@ impl Wire for Attributes {
 /// Sent only by a server. As in a store, a damaged payload or attribute does not fail the whole claim or page.
 impl Wire for Identity {
     fn encode(&self, out: &mut String) {
-        let Self { id, name, lane, key, dedup_key, payload, created_at, backoff, lease, traceparent } = self;
+        let Self { id, name, lane, key, dedup_key, payload, created_at, backoff, lease, traceparent, attributes } =
+            self;
         Object::new(out)
             .field("id", id)
             .field("name", name)
@@ -267,13 +268,13 @@ impl Wire for Identity {
             .field("backoff", backoff)
             .field("lease", lease)
             .field("traceparent", traceparent)
-            .field("attributes", &crate::model::encode_attributes(self.attributes()))
+            .field("attributes", &crate::model::encode_attributes(attributes))
             .end();
     }
 
     fn decode(text: &str) -> Result<Self> {
         let fields = Fields::of(text)?;
-        let identity = Self {
+        Ok(Self {
             id: fields.get("id")?,
             name: fields.get("name")?,
             lane: fields.get("lane")?,
@@ -284,8 +285,8 @@ impl Wire for Identity {
             backoff: fields.get("backoff")?,
             lease: fields.get("lease")?,
             traceparent: fields.get("traceparent")?,
-        };
-        Ok(crate::model::with_stored_attributes(identity, fields.get::<Option<String>>("attributes")?.as_deref()))
+            attributes: crate::model::decode_attributes(fields.get::<Option<String>>("attributes")?.as_deref()),
+        })
     }
 }
 

@@ -75,7 +75,7 @@ impl JobPage {
     fn offers_copy(&self) -> bool {
         self.page.may_add()
             && !self.is_encrypted()
-            && self.job.identity.attributes().attachments.is_empty()
+            && self.job.identity.attributes.attachments.is_empty()
             && (self.successor.is_some()
                 || self.job.handled().is_some()
                 || self.job.standing.state == LifecycleState::Succeeded)
@@ -198,9 +198,9 @@ impl JobPage {
             "priority": self.namespace.family().has_priority().then_some(job_state.priority),
             "lease": identity.lease,
             "backoff": identity.backoff,
-            "timeout": identity.attributes().timeout,
-            "metadata": identity.attributes().metadata,
-            "cost": identity.attributes().cost,
+            "timeout": identity.attributes.timeout,
+            "metadata": identity.attributes.metadata,
+            "cost": identity.attributes.cost,
             "scheduledAt": identity.scheduled_at(),
         })
     }
@@ -260,7 +260,7 @@ pub(super) async fn show(
 }
 
 async fn cells(app: &App, queue: &Namespace, job: &Job, upload: Option<&Import>) -> Result<Vec<ShownCell>> {
-    if job.identity.attributes().import().is_none() {
+    if job.identity.attributes.import().is_none() {
         return Ok(Vec::new());
     }
     let editor = RowEditor::of(&app.ledger.queue_at(queue), upload, &job.identity.payload).await?;

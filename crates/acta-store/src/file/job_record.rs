@@ -60,8 +60,8 @@ pub(super) fn read(
         lease: lease(text, fields)?,
         traceparent: fields.read(text, "traceparent")?,
         backoff: aside.backoff,
-    }
-    .with_attributes(aside.attributes.clone());
+        attributes: acta_core::internal::share_attributes(&aside.attributes),
+    };
     let (state, is_business) = state(family, text, fields)?;
     let wait: Option<Wait> = fields.read(text, "wait")?;
     let (signal, wait_until) = wait.map_or((aside.wait.clone(), None), |wait| (Some(wait.signal), wait.until));
@@ -253,7 +253,7 @@ pub(super) fn aside(queue: &Queue, job: &Job) -> JobMetadata {
         row: Some(*row).filter(|_| super::reconcile::row_of(&queue.namespace, &identity.id) != Some(*row)),
         place: Some(job_state.place).filter(|place| place != row),
         backoff: identity.backoff,
-        attributes: identity.attributes().clone(),
+        attributes: acta_core::Attributes::clone(&identity.attributes),
         retention: job_state.retention,
         prune_at: job_state.prune_at.filter(|_| job_state.prune_at != prune_at(queue, job_state)),
         timeout_at: job_state.timeout_at(),

@@ -163,7 +163,7 @@ fn lane_number(row: &Row, column: usize) -> Result<Option<LaneNumber>> {
 pub(super) fn identity(row: &Row, from: usize) -> Result<Identity> {
     let at = |offset: usize| from + offset;
     let backoff: Option<&str> = get(row, at(7))?;
-    let identity = Identity {
+    Ok(Identity {
         id: JobId::trusted(get::<&str>(row, at(0))?),
         name: get::<Option<&str>>(row, at(1))?.map(Name::trusted),
         lane: label(row, at(2))?,
@@ -175,8 +175,8 @@ pub(super) fn identity(row: &Row, from: usize) -> Result<Identity> {
         backoff: backoff.and_then(|text| serde_json::from_str(text).ok()),
         lease: span(row, at(8))?,
         traceparent: get::<Option<&str>>(row, at(9))?.map(Traceparent::trusted),
-    };
-    Ok(acta_core::internal::with_stored_attributes(identity, get(row, at(10))?))
+        attributes: acta_core::internal::decode_attributes(get(row, at(10))?),
+    })
 }
 
 /// Decodes the detail columns.

@@ -269,7 +269,7 @@ impl Session {
                 backoff => TEXT,
                 millis(definition.lease) => INT8,
                 millis(definition.retention) => INT8,
-                millis(definition.timeout()) => INT8,
+                millis(definition.timeout) => INT8,
             ],
         )?;
         Ok(())
@@ -327,8 +327,9 @@ pub(super) fn definition(place: &str, row: &Row) -> Result<(Name, Option<Definit
         backoff: backoff.map_err(|error| unreadable(place, "names", error))?,
         lease: span(7)?,
         retention: span(8)?,
+        timeout: span(9)?,
     };
-    Ok((name, Some(definition.with_timeout(span(9)?))))
+    Ok((name, Some(definition)))
 }
 
 fn unreadable(place: &str, what: &str, why: impl std::fmt::Display) -> Error {

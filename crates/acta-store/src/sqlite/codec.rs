@@ -180,7 +180,7 @@ pub(super) fn identity(row: &impl Columns, from: usize) -> Result<Identity> {
     let at = |offset: usize| from + offset;
     let backoff: Option<String> = row.get(at(7))?;
     let attributes = row.get_ref(at(10))?.as_str_or_null().map_err(|_| unfit(at(10), "is not text"))?;
-    let identity = Identity {
+    Ok(Identity {
         id: id(row, at(0))?,
         name: row.get_ref(at(1))?.as_str_or_null().map_err(|_| unfit(at(1), "is not text"))?.map(Name::trusted),
         lane: label(row, at(2))?,
@@ -196,8 +196,8 @@ pub(super) fn identity(row: &impl Columns, from: usize) -> Result<Identity> {
             .as_str_or_null()
             .map_err(|_| unfit(at(9), "is not text"))?
             .map(Traceparent::trusted),
-    };
-    Ok(acta_core::internal::with_stored_attributes(identity, attributes))
+        attributes: acta_core::internal::decode_attributes(attributes),
+    })
 }
 
 /// The parameters of `save_identity`. `texts` is the result of [`identity_texts`].
@@ -217,7 +217,7 @@ pub(super) fn identity_cells<'i>(row: u64, job: &'i Identity, texts: &'i [Option
 /// A job's back-off and attributes as they are stored.
 pub(super) fn identity_texts(job: &Identity) -> [Option<String>; 2] {
     let backoff = job.backoff.and_then(|backoff| serde_json::to_string(&backoff).ok());
-    [backoff, acta_core::internal::encode_attributes(job.attributes())]
+    [backoff, acta_core::internal::encode_attributes(&job.attributes)]
 }
 
 /// A borrowed database value.

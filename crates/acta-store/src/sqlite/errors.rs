@@ -18,10 +18,9 @@ pub(super) fn of_code(place: &str, code: Option<ErrorCode>, error: &dyn std::fmt
         Some(ErrorCode::ConstraintViolation) => {
             Error::Unreadable { place, why: format!("a ledger constraint was violated: {error}") }
         }
-        Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Error::Unavailable {
-            place,
-            why: format!("another process has held the lock for too long ({error})"),
-        },
+        Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
+            Error::Unavailable { place, why: format!("another process has held the lock for too long ({error})") }
+        }
         Some(ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => Error::misconfigured(place, error.to_string()),
         Some(_) => Error::Unavailable { place, why: error.to_string() },
         None => Error::Unreadable { place, why: error.to_string() },

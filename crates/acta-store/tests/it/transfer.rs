@@ -194,7 +194,7 @@ fn attributes_are_copied() {
             job.attributes.scheduled_at = Some(Timestamp::from_millis(START - 1));
             let added = source.store.add(acta_core::store::JobBatch::new(queue(), vec![job.clone()])).await.unwrap();
             copy(&*source.store, &*target.store, ("from", "to"), source.clock.now()).await.unwrap();
-            assert_eq!(*target.found(&added[0].id).await.job.identity.attributes(), job.attributes, "{from} to {to}");
+            assert_eq!(*target.found(&added[0].id).await.job.identity.attributes, job.attributes, "{from} to {to}");
         });
     }
 }

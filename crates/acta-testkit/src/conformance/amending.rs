@@ -166,7 +166,7 @@ pub async fn a_handled_failure_is_not_open_and_cannot_be_restarted(fixture: Fixt
 
     assert!(amend(&fixture, &id, Amendment::Reopen).await.unwrap().changed);
     assert_eq!(open().await, (vec![others[0].clone(), id.clone()], vec![0, 0]));
-    assert!(fixture.found(&id).await.job.identity.attributes().is_empty());
+    assert!(fixture.found(&id).await.job.identity.attributes.is_empty());
     amend(&fixture, &id, Amendment::Handle).await.unwrap();
     fixture.pass(31 * 86_400);
     fixture.store.prune(namespace("q"), 10).await.unwrap();

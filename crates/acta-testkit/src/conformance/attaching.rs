@@ -73,7 +73,7 @@ pub async fn a_batch_takes_its_files_or_adds_nothing(fixture: Fixture) {
     assert!(fixture.add_specs("q", vec![with_files(&[2, 2])]).await.unwrap_err().is_invalid());
     assert_eq!(fixture.claim("q", "r", 9).await, []);
     let id = fixture.add_specs("q", vec![with_files(&[1, 2])]).await.unwrap().remove(0).id;
-    assert_eq!(fixture.claim_one("q", "r").await.identity.attributes().attachments, [1, 2].map(file_id));
+    assert_eq!(fixture.claim_one("q", "r").await.identity.attributes.attachments, [1, 2].map(file_id));
     assert_eq!(fixture.contents(&id).await, [("a.txt".into(), None, Vec::new()), ("b.pdf".into(), None, large)]);
 }
 

@@ -56,7 +56,13 @@ pub async fn a_replaced_job_has_only_the_options_of_its_replacement(fixture: Fix
     let (replaced, alone) = (fixture.found(&id).await.job, fixture.found(&alone).await.job);
     let options = |job: &acta_core::Job| {
         let (identity, state) = (job.identity.clone(), &job.standing);
-        let own = (identity.attributes().clone(), identity.payload, identity.key, identity.lease, identity.traceparent);
+        let own = (
+            acta_core::Attributes::clone(&identity.attributes),
+            identity.payload,
+            identity.key,
+            identity.lease,
+            identity.traceparent,
+        );
         (own, state.priority, state.max_attempts, state.retryable, state.key_hold)
     };
     assert_eq!(options(&replaced), options(&alone));

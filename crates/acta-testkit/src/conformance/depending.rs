@@ -22,7 +22,7 @@ pub async fn a_job_keeps_its_lane_position_until_its_dependencies_succeed(fixtur
     let [other] = fixture.link("other", [plain()]).await;
     let [first, waiter, behind] =
         fixture.link("q", [plain().named("a"), after(&[other.as_str(), "a"]).lane("l"), plain().lane("l")]).await;
-    assert_eq!(fixture.found(&waiter).await.job.identity.attributes().after, [other.clone(), first.clone()]);
+    assert_eq!(fixture.found(&waiter).await.job.identity.attributes.after, [other.clone(), first.clone()]);
     fixture.run("q", &first, Outcome::Succeeded(Some(json("1.50")))).await;
     assert!(fixture.claim("q", "r", 9).await.is_empty());
     assert_eq!(fixture.settled([&waiter, &behind]).await, [Waiting, Blocked]);

@@ -81,7 +81,7 @@ pub async fn a_wait_and_a_restart_reset_the_counts(fixture: Fixture) {
     assert_eq!(after(given_back(EndReason::ShutDown)).await, (1, 0));
     assert_eq!(after(Outcome::Cancelled).await, (1, 0));
     fixture.act("q", &id, Action::Restart).await.unwrap();
-    assert!(fixture.found(&id).await.job.identity.attributes().is_empty());
+    assert!(fixture.found(&id).await.job.identity.attributes.is_empty());
 }
 
 /// The delay doubles up to a minute, and grows further only while other jobs are ready.

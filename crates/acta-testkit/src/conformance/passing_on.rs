@@ -33,7 +33,7 @@ pub async fn children_inherit_metadata(fixture: Fixture) {
     spawn(vec![new_job(), with_metadata(&[("locale", "fr")])]).await.unwrap();
     for locale in ["de", "fr"] {
         let expected = with_metadata(&[("after", r"\u0000"), ("locale", locale)]).attributes.metadata;
-        assert_eq!(fixture.claim_one("other", "r").await.identity.attributes().metadata, expected);
+        assert_eq!(fixture.claim_one("other", "r").await.identity.attributes.metadata, expected);
     }
     for bad in [("", "x"), ("a", "\0"), ("a", &"x".repeat(4_096))] {
         assert!(fixture.try_add("q", vec![with_metadata(&[bad])]).await.unwrap_err().is_invalid());
@@ -81,8 +81,8 @@ pub async fn every_kind_of_final_failure_leaves_a_notice(fixture: Fixture) {
             .add_one("q.on-failure", record.decode::<Notice>().unwrap().into_job(&QueueConfig::default()).unwrap())
             .await;
         let report = fixture.claim_one("q.on-failure", "r").await.identity;
-        assert_eq!((&report.payload, &report.attributes().metadata), (&payload, &job().attributes.metadata));
-        codes.extend(report.attributes().failure.clone().unwrap().code);
+        assert_eq!((&report.payload, &report.attributes.metadata), (&payload, &job().attributes.metadata));
+        codes.extend(report.attributes.failure.clone().unwrap().code);
     }
     codes.sort();
     assert_eq!(codes, ["expired", "last", "lease-lost", "restarted", "timeout"]);

@@ -28,7 +28,7 @@ async fn run(fixture: &Fixture, queue: &str) -> Vec<u32> {
     for job in &jobs {
         fixture.done(queue, job).await;
     }
-    jobs.iter().map(|job| job.identity.attributes().cost.unwrap_or(1)).collect()
+    jobs.iter().map(|job| job.identity.attributes.cost.unwrap_or(1)).collect()
 }
 
 /// A token bucket of this size would allow 14 starts in the first minute.

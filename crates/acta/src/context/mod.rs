@@ -223,12 +223,12 @@ impl Context {
 
     /// The job's metadata, which the jobs that its handler enqueues inherit.
     pub fn metadata(&self) -> &BTreeMap<String, String> {
-        &self.inner.job.identity.attributes().metadata
+        &self.inner.job.identity.attributes.metadata
     }
 
     /// In an [on-failure handler](crate::Worker::on_failure): the job that has failed, and why.
     pub fn failure(&self) -> Option<&FailedJob> {
-        self.inner.job.identity.attributes().failure.as_deref()
+        self.inner.job.identity.attributes.failure.as_deref()
     }
 
     /// Lets no job under this one's most specific limit or partition start for `duration`, on any worker. Return the

@@ -56,6 +56,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
 /// Builds the definition from the type's constants.
 pub(crate) fn definition_of<J: Job>() -> Result<Definition> {
     Ok(Definition {
+        name: name_of::<J>()?,
         lane: J::LANE.map(|lane| Label::new("lane", lane)).transpose()?,
         priority: J::PRIORITY,
         max_attempts: J::MAX_ATTEMPTS,
@@ -63,7 +64,7 @@ pub(crate) fn definition_of<J: Job>() -> Result<Definition> {
         backoff: J::BACKOFF,
         lease: J::LEASE.map(Span::of),
         retention: J::RETENTION.map(Span::of),
-        ..Definition::new(name_of::<J>()?).with_timeout(J::TIMEOUT.map(Span::of))
+        timeout: J::TIMEOUT.map(Span::of),
     })
 }
 

@@ -78,7 +78,7 @@ impl Handler {
     /// was registered has its queue's attempts.
     pub(crate) fn restrict(&self, jobs: &mut [acta_core::Job]) {
         if self.definition.max_attempts == Some(1) || self.definition.retryable == Some(false) {
-            for job in jobs.iter_mut().filter(|job| job.standing.max_attempts > 1 && !job.identity.attributes().typed) {
+            for job in jobs.iter_mut().filter(|job| job.standing.max_attempts > 1 && !job.identity.attributes.typed) {
                 job.standing.retryable = false;
             }
         }

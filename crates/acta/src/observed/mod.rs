@@ -232,10 +232,8 @@ fn queue_in(argument: &dyn Any) -> Option<&Namespace> {
 macro_rules! observe {
     ($this:ident.add($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.add($batch)).await };
     ($this:ident.add_if($batch:ident, $record:ident)) => { added(&$batch.namespace.clone(), $this.store.add_if($batch, $record)).await };
-    ($this:ident.enqueue($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.enqueue($batch)).await };
     ($this:ident.add_once($queue:ident, $jobs:ident)) => { delivered(&$queue.clone(), $this.store.add_once($queue, $jobs)).await };
     ($this:ident.add_request($batch:ident, $key:ident)) => { delivered(&$batch.namespace.clone(), $this.store.add_request($batch, $key)).await };
-    ($this:ident.deliver($call:ident)) => { delivered(&$call.namespace.clone(), $this.store.deliver($call)).await };
     ($this:ident.claim($claim:ident)) => { claimed(&$this.durations, $claim.namespace.clone(), $this.store.claim($claim)).await };
     ($this:ident.settle($wave:ident)) => { settled(outcomes(&$this.durations, &$wave), $this.store.settle($wave)).await };
     ($this:ident.exchange($wave:ident, $claim:ident)) => { exchanged(&$this.durations, outcomes(&$this.durations, &$wave), $this.store.exchange($wave, $claim)).await };
@@ -254,7 +252,6 @@ macro_rules! observe {
     }};
 }
 
-#[allow(deprecated)]
 impl Store for Observed {
     forward_store!(observe);
 

@@ -34,5 +34,3 @@ pub use relay::{Relay, Waker};
     feature = "tokio-postgres"
 ))]
 pub use stage::Outbox;
-
-pub use crate::compat::outbox::*;

@@ -211,7 +211,7 @@ impl Schedule {
             job.lane = job.lane.or_else(|| options.lane.clone());
             (job.priority, job.max_attempts, job.retryable) =
                 (options.priority, options.max_attempts, options.retryable);
-            (job.backoff, job.lease, job.attributes.timeout) = (options.backoff, options.lease, options.timeout());
+            (job.backoff, job.lease, job.attributes.timeout) = (options.backoff, options.lease, options.timeout);
         }
         JobBatch::new(self.queue.clone(), vec![job])
     }

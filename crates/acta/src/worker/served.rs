@@ -57,7 +57,7 @@ impl Served {
     pub(crate) async fn admit(&self, mut jobs: Vec<Job>) -> Result<Vec<Job>> {
         let QueueHandle { ledger, namespace, .. } = &self.queue;
         let release_foreign = |job: &mut Job| {
-            let is_foreign = job.identity.name.is_none() && job.identity.attributes().import().is_none();
+            let is_foreign = job.identity.name.is_none() && job.identity.attributes.import().is_none();
             if is_foreign && self.unnamed_from().replace(Instant::now() + FOREIGN_PAUSE) <= Some(Instant::now()) {
                 tracing::warn!(
                     queue = namespace.path(),

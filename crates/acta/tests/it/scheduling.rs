@@ -44,11 +44,11 @@ async fn a_pause_survives_a_restart_and_nothing_is_caught_up() {
     let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());
     let restarted = async || Scheduler::new(&ledger).schedule(every("@every 1s").unwrap()).tick().await.unwrap();
     restarted().await;
-    ledger.set_schedule_paused("report", true).await.unwrap();
+    ledger.schedule("report").pause().await.unwrap();
     fixture.pass(5);
     restarted().await;
-    ledger.trigger_schedule("report").await.unwrap();
-    ledger.set_schedule_paused("report", false).await.unwrap();
+    ledger.schedule("report").trigger().await.unwrap();
+    ledger.schedule("report").resume().await.unwrap();
     fixture.pass(1);
     restarted().await;
     assert_eq!(fixture.all("q").await.len(), 2);
@@ -124,7 +124,7 @@ async fn due_ticks_survive_a_new_timetable_and_are_counted_at_a_pause() {
     drop(started(&ledger, "@every 1s").await);
     assert_eq!(counts(&ledger).await, (1, 2));
     fixture.pass(50_000);
-    ledger.set_schedule_paused("report", true).await.unwrap();
+    ledger.schedule("report").pause().await.unwrap();
     assert_eq!(counts(&ledger).await, (1, 50_002));
 }
 
@@ -153,10 +153,10 @@ async fn a_late_job_knows_its_tick_and_a_removed_schedule_returns_only_with_a_ne
     fixture.pass(90);
     scheduler.tick().await.unwrap();
     assert_eq!(fixture.all("q").await[0].job.identity.scheduled_at(), Some(Fixture::at(60)));
-    ledger.remove_schedule("report").await.unwrap();
+    ledger.schedule("report").remove().await.unwrap();
     fixture.pass(60);
     scheduler.tick().await.unwrap();
-    assert!(ledger.remove_schedule("report").await.unwrap_err().is_not_found());
+    assert!(ledger.schedule("report").remove().await.unwrap_err().is_not_found());
     drop(started(&ledger, "* * * * *").await);
     assert_eq!(counts(&ledger).await, (1, 0));
 }
@@ -268,7 +268,7 @@ macro_rules! race {
     ($this:ident.$method:ident($($argument:ident),*)) => { $this.0.store().$method($($argument),*).await };
 }
 
-#[allow(deprecated, clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
+#[allow(clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
 const _: () = {
     use std::path::PathBuf;
 

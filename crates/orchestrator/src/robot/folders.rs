@@ -26,7 +26,7 @@ impl Folders {
     pub(super) async fn fill(ledger: &Ledger, job: &Job) -> Result<Result<Self, Outcome>> {
         const FAILED: &str = "cannot create the job's folders";
         let folders = Self { input: private_folder().context(FAILED)?, output: private_folder().context(FAILED)? };
-        let (jobs, id, expected) = (ledger.jobs(), &job.identity.id, &job.identity.attributes().attachments);
+        let (jobs, id, expected) = (ledger.jobs(), &job.identity.id, &job.identity.attributes.attachments);
         let stored = if expected.is_empty() { Vec::new() } else { jobs.attachments(id).await? };
         for wanted in expected {
             let downloaded = match stored.iter().find(|file| file.id == *wanted) {

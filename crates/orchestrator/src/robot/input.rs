@@ -64,6 +64,7 @@ mod tests {
             backoff: None,
             lease: None,
             traceparent: None,
+            attributes: std::sync::Arc::default(),
         };
         let JobInput { job_id, input } = JobInput::of(&identity);
         (job_id, input.to_string())

@@ -255,8 +255,8 @@ fn variables_of(job: &Job, job_id: String, scratch: &Scratch) -> impl Iterator<I
     let trace = job.identity.traceparent.as_ref().map(|parent| ("TRACEPARENT", parent.to_string()));
     let key = job.identity.key.as_ref().map(|key| ("ACTA_KEY", key.to_string()));
     let tick = job.identity.scheduled_at().map(|tick| ("ACTA_SCHEDULED_AT", tick.to_string()));
-    let metadata = Some(&job.identity.attributes().metadata).filter(|entries| !entries.is_empty());
+    let metadata = Some(&job.identity.attributes.metadata).filter(|entries| !entries.is_empty());
     let metadata = metadata.map(|entries| ("ACTA_METADATA", serde_json::json!(entries).to_string()));
-    let failure = job.identity.attributes().failure.as_deref().map(|job| ("ACTA_FAILURE", shortened(job)));
+    let failure = job.identity.attributes.failure.as_deref().map(|job| ("ACTA_FAILURE", shortened(job)));
     variables.into_iter().chain(trace).chain(key).chain(tick).chain(metadata).chain(failure)
 }

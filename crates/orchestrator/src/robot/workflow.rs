@@ -53,7 +53,7 @@ impl Phase {
             let query = acta::ops::LinkQuery::new(id.clone(), acta::ops::Relation::Children).first(Some(covered));
             phase.inputs.push(("ACTA_CHILDREN_FILE", write_lines(jobs.related(query)).await?));
         }
-        if !job.identity.attributes().after.is_empty() {
+        if !job.identity.attributes.after.is_empty() {
             phase.inputs.push(("ACTA_DEPENDENCIES_FILE", write_lines(jobs.dependencies(id)).await?));
         }
         Ok(Some(phase))

@@ -21,6 +21,7 @@ pub(super) fn job(name: &str, fence: u64) -> Job {
         backoff: None,
         lease: None,
         traceparent: None,
+        attributes: std::sync::Arc::default(),
     };
     let job_state = JobState {
         place: 1,

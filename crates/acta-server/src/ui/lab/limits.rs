@@ -36,8 +36,8 @@ impl Sandbox {
 
     /// Why a limit would keep this job from starting now.
     pub(super) async fn limit_reason(&self, job: &Job) -> Result<Option<String>> {
-        let usage = self.ledger.limit_usage(QUEUE).await?;
-        let blocking = self.ledger.limits(QUEUE).await?.into_iter().find_map(|limit| {
+        let usage = self.ledger.queue(QUEUE)?.limits().usage().await?;
+        let blocking = self.ledger.queue(QUEUE)?.config().await?.limits.into_iter().find_map(|limit| {
             let partition = limit.partition_of(&job.identity)?;
             usage.iter().find(|used| used.limit == limit.name && used.partition == partition && used.is_blocking())
         });
@@ -48,7 +48,8 @@ impl Sandbox {
     }
 
     pub(super) async fn gauges(&self, groups: &'static [Group]) -> Result<Vec<Gauge>> {
-        let (limits, usage) = (self.ledger.limits(QUEUE).await?, self.ledger.limit_usage(QUEUE).await?);
+        let (limits, usage) =
+            (self.ledger.queue(QUEUE)?.config().await?.limits, self.ledger.queue(QUEUE)?.limits().usage().await?);
         let gauge = |group: &'static Group| {
             let limit = limits.iter().find(|limit| limit.name.as_str() == group.job)?;
             let partition = if limit.by.is_some() { group.letter } else { "" };

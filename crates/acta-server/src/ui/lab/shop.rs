@@ -133,7 +133,7 @@ impl Shop {
         if rows.is_empty() {
             return Err(Error::conflict("no row is in quarantine"));
         }
-        outbox::requeue(ledger, &*source, &rows).await.map(drop)
+        ledger.quarantine(&source.id().await?, &*source).requeue(&rows).await.map(drop)
     }
 
     pub(super) fn orders(&self) -> Result<Vec<String>> {

@@ -110,7 +110,7 @@ impl<'s> PgRows<'s> {
                 backoff => TEXT,
                 identity.lease.map(Span::as_millis) => INT8,
                 identity.traceparent.as_ref().map(Traceparent::as_str) => TEXT,
-                acta_core::internal::encode_attributes(identity.attributes()) => TEXT,
+                acta_core::internal::encode_attributes(&identity.attributes) => TEXT,
             ],
         )?;
         let cells = Cells::of(job_state);

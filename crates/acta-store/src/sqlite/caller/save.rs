@@ -108,7 +108,7 @@ impl Snapshot {
 
 async fn insert(executor: &mut impl SqlExecutor, job: Job, ns: i64, names: &BTreeMap<Name, i64>) -> Result<()> {
     let name = job.identity.name.as_ref().and_then(|name| names.get(name)).copied().unwrap_or_default();
-    let (row, after) = (Cell::Integer(job.row.cast_signed()), job.identity.attributes().after.clone());
+    let (row, after) = (Cell::Integer(job.row.cast_signed()), job.identity.attributes.after.clone());
     let (added, detail) = (Added::new(job.clone(), ns, name), job.detail);
     executor.ask(statement!("insert_job"), &added.identity_cells()).await?;
     executor.ask(statement!("insert_standing"), &added.state_cells()).await?;

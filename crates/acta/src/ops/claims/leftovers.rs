@@ -22,11 +22,11 @@ async fn why(ledger: &Ledger, found: &Found, names: Option<&[Name]>) -> Result<S
         return Ok(format!("{robot} has it under a lease until {until}"));
     }
     match (names, &job.identity.name) {
-        (Some(_), None) if job.standing.fence == 0 || job.identity.attributes().import().is_none() => {
+        (Some(_), None) if job.standing.fence == 0 || job.identity.attributes.import().is_none() => {
             return Ok("it has no job name, so workers skip it; use a drain".into());
         }
         (Some(names), Some(name)) if !names.contains(name) => {
-            let advice = job.identity.attributes().import().map(|import| {
+            let advice = job.identity.attributes.import().map(|import| {
                 format!("; if that was renamed, use `imports cancel {import}`, and import the file again with --unique")
             });
             return Ok(format!("this worker has no jobdef {name}{}", advice.unwrap_or_default()));

@@ -87,7 +87,7 @@ impl Finder<'_> {
             self.text(place, label.as_ref().map(acta_core::Label::as_str));
         }
         self.text("id", Some(identity.id.as_str()).filter(|id| self.search.is_exactly(id)));
-        self.json("metadata", Some(&Json::trusted(serde_json::json!(identity.attributes().metadata).to_string())));
+        self.json("metadata", Some(&Json::trusted(serde_json::json!(identity.attributes.metadata).to_string())));
         self.json("output", detail.output.as_ref());
         self.text("progress", detail.progress.as_deref());
         self.text("note", job.handled().and_then(|handled| handled.note.as_deref()));
@@ -116,7 +116,7 @@ impl Finder<'_> {
                 self.json(&format!("step {name}"), Some(&value));
             }
         }
-        if has_run || !job.job.identity.attributes().attachments.is_empty() {
+        if has_run || !job.job.identity.attributes.attachments.is_empty() {
             for file in if_supported(store.attachments(id.clone()).await)? {
                 self.text("file name", Some(file.name.as_str()));
             }

@@ -190,7 +190,7 @@ impl Imports {
     /// The import that has added a job, as it was last counted, unless its record has expired.
     #[doc(hidden)]
     pub async fn of_job(&self, job: &Identity) -> Result<Option<Import>> {
-        let Some(id) = job.attributes().import() else { return Ok(None) };
+        let Some(id) = job.attributes.import() else { return Ok(None) };
         let import = self.0.perform().import_record(id.to_string()).await;
         import.map(Some).or_else(|error| if error.is_not_found() { Ok(None) } else { Err(error) })
     }

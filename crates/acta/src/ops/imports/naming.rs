@@ -95,9 +95,7 @@ impl CallerOps<'_> {
         let recent =
             self.ledger.jobs().list(JobQuery::new().queue(&namespace).without_payloads().limit(BATCH)).await?.jobs;
         let has_others = recent.iter().any(|job| {
-            job.job.identity.name.is_none()
-                && job.job.identity.attributes().import().is_none()
-                && !job.state().is_final()
+            job.job.identity.name.is_none() && job.job.identity.attributes.import().is_none() && !job.state().is_final()
         });
         let is_default = queue.config().await?.job_name.as_ref() == Some(&name);
         Ok(is_default || (!has_others && queue.served_names().await?.iter().all(|served| *served == name)))

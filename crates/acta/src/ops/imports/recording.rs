@@ -246,8 +246,7 @@ impl CallerOps<'_> {
         import.counts.remaining = import.added;
         if corrects {
             let corrected = jobs.by_ids(&replaced, false).await?;
-            let ids: BTreeSet<_> =
-                corrected.values().filter_map(|job| job.job.identity.attributes().import()).collect();
+            let ids: BTreeSet<_> = corrected.values().filter_map(|job| job.job.identity.attributes.import()).collect();
             import.corrects = ids.into_iter().rev().take(MAX_CORRECTED).cloned().collect();
         }
         while let Some(stored) = IMPORTS.get(&self.ledger, import.id.as_str()).await? {

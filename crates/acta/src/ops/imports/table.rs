@@ -58,7 +58,7 @@ pub(in crate::ops) struct Tables(HashMap<Name, ImportTable>);
 impl Tables {
     pub(in crate::ops) async fn of<'j>(ledger: &Ledger, jobs: impl Iterator<Item = &'j Identity>) -> Result<Self> {
         let keyed = jobs.filter(|job| job.key.is_some());
-        let examples: HashMap<_, _> = keyed.filter_map(|job| Some((job.attributes().import()?, job))).collect();
+        let examples: HashMap<_, _> = keyed.filter_map(|job| Some((job.attributes.import()?, job))).collect();
         let mut tables = HashMap::new();
         for (id, job) in examples {
             tables.extend(ledger.imports().of_job(job).await?.and_then(|import| Some((id.clone(), import.table?))));
@@ -72,7 +72,7 @@ impl Tables {
 
     /// Without a table, as from release 0.4, it is the only column that has the key as its value.
     fn key_columns(&self, job: &Identity) -> Vec<String> {
-        let Some((import, key)) = job.attributes().import().zip(job.key.as_ref()) else { return Vec::new() };
+        let Some((import, key)) = job.attributes.import().zip(job.key.as_ref()) else { return Vec::new() };
         if let Some(table) = self.0.get(import) {
             return table.key_columns.clone();
         }

@@ -243,7 +243,7 @@ impl Jobs {
         let Some(key) = identity.dedup_key.as_ref().filter(|_| is_restartable) else { return Ok(None) };
         let owner = self.ledger.store().key_holder(ended.namespace.clone(), key.clone()).await?;
         let Some(owner) = owner.filter(|owner| owner != ended.id()) else { return Ok(None) };
-        let is_debounced = identity.attributes().replaces() || self.outline(&owner).await?.attributes().replaces();
+        let is_debounced = identity.attributes.replaces() || self.outline(&owner).await?.attributes().replaces();
         Ok(is_debounced.then_some(owner))
     }
 

@@ -1,5 +1,7 @@
 //! The server's side of reads. A list leaves out what the caller may not see.
 
+use std::sync::Arc;
+
 use acta_core::job::Detail;
 use acta_core::store::{FailurePage, Found, JobQuery, Overview, Page, QueueFilter};
 use acta_core::trend::Trend;
@@ -11,10 +13,9 @@ use crate::ops::{BATCH, CallerOps};
 
 /// Reduces a job to its id, its state and when it became claimable. The state is no secret, because a refused settle or
 /// signal shows it too.
-fn concealed(Found { namespace, job }: Found) -> Result<Found> {
+fn concealed(Found { namespace, job }: Found) -> Found {
     let identity = Identity {
-        // Rebuild the id, because the original also carries the job's attributes.
-        id: JobId::new(job.identity.id.as_str())?,
+        id: job.identity.id,
         name: None,
         lane: None,
         key: None,
@@ -24,21 +25,22 @@ fn concealed(Found { namespace, job }: Found) -> Result<Found> {
         backoff: None,
         lease: None,
         traceparent: None,
+        attributes: Arc::default(),
     };
     let wait_until = job.standing.ready_since();
     let JobState { state, run_at, paused, lane_paused, .. } = job.standing;
     let job_state = JobState { run_at, paused, lane_paused, wait_until, ..JobState::blank(state) };
-    Ok(Found { namespace, job: Job { row: job.row, identity, standing: job_state, detail: Detail::default() } })
+    Found { namespace, job: Job { row: job.row, identity, standing: job_state, detail: Detail::default() } }
 }
 
 /// Reduces a job to the fields of a [`JobResult`](crate::ops::JobResult).
-fn as_result(found: Found) -> Result<Found> {
+fn as_result(found: Found) -> Found {
     let (Identity { key, payload, .. }, Detail { output, exception, .. }) =
         (found.job.identity.clone(), found.job.detail.clone());
-    let mut result = concealed(found)?;
+    let mut result = concealed(found);
     (result.job.identity.key, result.job.identity.payload) = (key, payload);
     result.job.detail = Detail { output, exception, ..Detail::default() };
-    Ok(result)
+    result
 }
 
 impl CallerOps<'_> {
@@ -57,7 +59,7 @@ impl CallerOps<'_> {
         let may_act =
             [Right::Consume, Right::Signal].map(|right| self.rights.may(right, Scope::Queue(&found.namespace)));
         match self.rights.require_read_job(&found) {
-            Err(_) if may_act.contains(&true) => concealed(found),
+            Err(_) if may_act.contains(&true) => Ok(concealed(found)),
             allowed => allowed.map(|()| found),
         }
     }
@@ -72,7 +74,7 @@ impl CallerOps<'_> {
             link.found = match link.found.take() {
                 Some(found) if self.rights.sees(&found.namespace) => Some(found),
                 Some(found) if relation != Relation::Dependents && self.rights.sees_related(&of, &found.namespace) => {
-                    Some(as_result(found)?)
+                    Some(as_result(found))
                 }
                 _ => None,
             };
@@ -99,7 +101,7 @@ impl CallerOps<'_> {
         self.require_own(&queues)?;
         let mut jobs = Vec::new();
         for found in self.ledger.store().oldest_ready(queues, limit.min(BATCH)).await? {
-            let mut found = concealed(found)?;
+            let mut found = concealed(found);
             found.job.identity.id = JobId::new("concealed")?;
             jobs.push(found);
         }

@@ -222,7 +222,7 @@ impl Queue {
         let tables = Tables::of(&self.ledger, jobs.values().map(|job| &job.job.identity)).await?;
         let (mut by_import, mut rivals) = (HashMap::<_, Vec<_>>::new(), HashMap::new());
         for (index, &KeyedJob { id, key, payload }) in rows.iter().enumerate() {
-            if let Some(import) = jobs.get(id).and_then(|job| job.job.identity.attributes().import()) {
+            if let Some(import) = jobs.get(id).and_then(|job| job.job.identity.attributes.import()) {
                 by_import.entry(import).or_default().push(Item { index, key, payload, is_asked_for: true });
             }
         }

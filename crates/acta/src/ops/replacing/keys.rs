@@ -140,11 +140,11 @@ impl Queue {
         let holders = self.holders_of_alike(keyed.iter().map(|job| job.key), true).await?;
         let otherwise = self.added_otherwise(&keyed).await?;
         // The rows of one file are different items, however alike their keys are.
-        let import_of = |id: &JobId| jobs.get(id).and_then(|job| job.job.identity.attributes().import());
+        let import_of = |id: &JobId| jobs.get(id).and_then(|job| job.job.identity.attributes.import());
         let holder_ids: Vec<_> = holders.values().flatten().map(|holder| &holder.id).collect();
         let known = self.ledger.jobs().by_ids(&holder_ids, false).await?;
         let is_rival_of = |id: &JobId, holder: &Holder| {
-            known.get(&holder.id).is_none_or(|other| other.job.identity.attributes().import() != import_of(id))
+            known.get(&holder.id).is_none_or(|other| other.job.identity.attributes.import() != import_of(id))
         };
         let is_free = |KeyedJob { id, key, .. }: &&KeyedJob<'_>| {
             !otherwise.contains_key(id)

@@ -81,7 +81,7 @@ impl GraphNode {
             queue: found.map(|found| found.namespace.clone()),
             state: job.map(|job| job.standing.state),
             name: identity.and_then(|job| job.name.clone()),
-            label: key.or_else(|| identity?.attributes().reference.as_ref().map(Name::to_string)),
+            label: key.or_else(|| identity?.attributes.reference.as_ref().map(Name::to_string)),
             children: None,
             folded: false,
             is_cancelled_by_dependency: job
@@ -136,7 +136,7 @@ impl Walk {
     fn follow_links(&mut self, job: &Identity, links: &Links) {
         let edge = |from: &JobId, to: &JobId, child| GraphEdge { from: from.clone(), to: to.clone(), child };
         job.awaiting_parent().into_iter().for_each(|id| self.reach(id, edge(id, &job.id, true)));
-        job.attributes().after.iter().for_each(|id| self.reach(id, edge(id, &job.id, false)));
+        job.attributes.after.iter().for_each(|id| self.reach(id, edge(id, &job.id, false)));
         links.dependents.iter().for_each(|id| self.reach(id, edge(&job.id, id, false)));
         links.children.iter().for_each(|id| self.reach(id, edge(&job.id, id, true)));
     }
@@ -221,7 +221,7 @@ impl Jobs {
             let Some(Reached { found: Some(Found { job, .. }), leads_on }) = known.jobs.get(&id) else { continue };
             let is_new = |id: &JobId| has_room && !known.jobs.contains_key(id);
             parents.extend(job.identity.awaiting_parent().filter(|parent| is_new(parent)).cloned());
-            if job.identity.attributes().after.iter().any(is_new) {
+            if job.identity.attributes.after.iter().any(is_new) {
                 queries.push(links_of(&id, Relation::Dependencies, MAX_NODES));
             }
             if *leads_on {

@@ -215,7 +215,7 @@ impl Survey {
         } else if leads_on && !state.is_final() && job.standing.fence > 0 && job.standing.attempts == 0 {
             self.deferred.extend(job.standing.run_at.map(|run_at| (target(), run_at)));
         }
-        let after = &job.identity.attributes().after;
+        let after = &job.identity.attributes.after;
         if leads_on || parent.iter().chain(after).any(|id| !self.seen.contains(id)) {
             self.leads.push(Lead { id, parent, after: after.clone(), leads_on });
         }

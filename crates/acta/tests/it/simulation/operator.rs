@@ -90,7 +90,7 @@ impl World {
     fn restart_failures(&mut self) {
         for job in self.jobs().into_iter().filter(|job| job.standing.state == State::Failed) {
             let is_tied =
-                job.identity.lane.is_some() || job.identity.attributes().replaces() || job.identity.parent().is_some();
+                job.identity.lane.is_some() || job.identity.attributes.replaces() || job.identity.parent().is_some();
             let id = job.identity.id;
             if !is_tied && !self.restarts.contains_key(&id) {
                 self.tell(&format!("{id} is restarted"));

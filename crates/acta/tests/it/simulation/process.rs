@@ -194,7 +194,7 @@ impl Connection {
     /// pass can add an on-failure job while the request for a claim is on its way.
     async fn needs_no_demand(&self, job: &Job) -> Result<bool> {
         let is_new_report =
-            job.identity.attributes().failure.is_some() && Some(job.identity.created_at) == job.standing.claimed_at;
+            job.identity.attributes.failure.is_some() && Some(job.identity.created_at) == job.standing.claimed_at;
         Ok(is_new_report || self.store.child_counts(job.identity.id.clone(), None).await? != ChildCounts::default())
     }
 
@@ -245,7 +245,6 @@ macro_rules! unreliably {
     ($this:ident.$method:ident($($argument:ident),*)) => { $this.call($this.store.$method($($argument),*)).await };
 }
 
-#[allow(deprecated)]
 impl Store for Connection {
     forward_store!(unreliably);
 
