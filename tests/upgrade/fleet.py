@@ -134,7 +134,7 @@ class Fleet:
 
     def add_by_command(self, key, lane):
         flags = [f"--lane={lane}"] if lane else []
-        self.cli(self.binary, "buildout", "add", f"--queue={QUEUE}", "--name=work", f'--payload="{key}"', *flags)
+        self.cli(self.binary, "buildout", "add", f"--queue={QUEUE}", "--job-name=work", f'--payload="{key}"', *flags)
 
     def add_by_sql(self, key, lane):
         lane = f"'{lane}'" if lane else "NULL"

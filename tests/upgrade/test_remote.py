@@ -45,7 +45,7 @@ class Robot:
         return self.worker
 
     def add(self, name, *flags):
-        return self.cli("buildout", "add", f"--queue={QUEUE}", f"--name={name}", *flags).strip()
+        return self.cli("buildout", "add", f"--queue={QUEUE}", f"--job-name={name}", *flags).strip()
 
     def ended(self, job):
         def look():

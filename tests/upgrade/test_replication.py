@@ -84,7 +84,7 @@ def test_a_rebuilt_subscriber_can_take_over(fleet, subscriber, releases):
 
     sql(subscriber, "DROP SUBSCRIPTION acta; SELECT acta.repair()")
     fleet.environment["DATABASE_URL"] = subscriber.replace("user=postgres", "user=shop")
-    fleet.cli(new, "buildout", "add", f"--queue={QUEUE}", "--name=work", '--payload="after"')
+    fleet.cli(new, "buildout", "add", f"--queue={QUEUE}", "--job-name=work", '--payload="after"')
     fleet.cli(new, "worker", f"--queue={QUEUE}", "--jobdefs=job.json", "--robots=1", "--once")
     assert fleet.ran()[len(added) :] == ["after"]
 

@@ -26,7 +26,7 @@ def test_a_shared_limit_holds_through_a_rolling_upgrade(fleet, release):
     log = fleet.folder / "log"
     log.touch()
     for queue in QUEUES:
-        fleet.cli(old, "buildout", "add", f"--queue={queue}", "--from=rows.jsonl", "--name=work")
+        fleet.cli(old, "buildout", "add", f"--queue={queue}", "--from=rows.jsonl", "--job-name=work")
 
     def start(binary, queue):
         jobdef = fleet.folder / f"{queue[-1]}.json"

@@ -59,7 +59,7 @@ class Machine:
         return self.finish(self.start(*arguments), code)
 
     def add(self, queue, *arguments):
-        return self.run("buildout", "add", "--queue", queue, "--name", "work", *arguments).strip()
+        return self.run("buildout", "add", "--queue", queue, "--job-name", "work", *arguments).strip()
 
     def states(self, queue):
         return json.loads(self.run("queues", "show", "--queue", queue, "--json"))["states"]

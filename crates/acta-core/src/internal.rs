@@ -13,11 +13,10 @@ pub use crate::model::attributes::{
     MAX_METADATA, decode_attributes, encode_attributes, follower, initial_attributes, mark_handled, set_follower,
     set_import, share_attributes,
 };
-pub use crate::model::definition::feature_of_definition;
 pub use crate::model::grouping::Signature;
 pub use crate::model::history::is_known_event;
 pub use crate::model::holder::{Holder, HolderId, is_named, robot_of};
-pub use crate::model::queue_config::{feature_of_config, has_partitions, join_config, split_config};
+pub use crate::model::queue_config::{has_partitions, join_config, split_config};
 pub use crate::model::retention::{
     SCHEDULE_PREFIX, STALE_STATS_MS, is_request_key, own_prefix, request_key, request_retention,
 };
@@ -42,7 +41,6 @@ pub use crate::rules::waits::{
 pub use crate::value::digest::{hex, sha256};
 pub use crate::value::envelope;
 pub use crate::value::error::{MAX_TIME_BYTES, check_length, check_size, if_found, if_supported};
-pub use crate::value::format::{CALENDARS, FOLLOWERS, Feature, PAUSED_ROBOTS, SCHEDULE_ATTRIBUTES, STORED_SCHEDULES};
 pub use crate::value::pointer::{has_value_at, scalar_at};
 
 /// The times of claims and steps, and the calls that read them.

@@ -63,17 +63,12 @@ impl SettlementInput {
     pub const FIELDS: [&str; 11] =
         ["id", "fence", "outcome", "output", "kind", "message", "code", "details", "retryAfter", "until", "signal"];
 
-    /// Whether [`SettlementInput::join_waits`] needs to know if the ledger can wait for any signal.
-    pub fn has_several_waits(&self) -> bool {
-        self.waits.len() > 1
-    }
-
     /// Replaces the `waits` of a wait with the outcome that serves them all.
-    pub fn join_waits(&mut self, now: Timestamp, can_wait_for_any: bool) {
+    pub fn join_waits(&mut self, now: Timestamp) {
         if self.outcome != OutcomeName::Wait || self.waits.is_empty() || self.signal.is_some() || self.until.is_some() {
             return;
         }
-        match suspension(&std::mem::take(&mut self.waits), now, can_wait_for_any) {
+        match suspension(&std::mem::take(&mut self.waits), now) {
             Outcome::Wait { until, signal } => (self.until, self.signal) = (until, signal),
             Outcome::Snooze(until) => (self.outcome, self.until) = (OutcomeName::Snooze, Some(until)),
             _ => {}

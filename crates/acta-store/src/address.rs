@@ -182,10 +182,7 @@ impl Address {
             #[cfg(feature = "sqlite")]
             Self::Sqlite(path) => crate::SqliteStore::migrate_aside(path.clone(), options.clone()).await,
             #[cfg(feature = "file")]
-            Self::File(root) => crate::FileStore::open(root, crate::file::Options::default())?
-                .migrate(options)
-                .await
-                .map(|()| Vec::new()),
+            Self::File(root) => crate::FileStore::migrate(root.clone(), options).await.map(|()| Vec::new()),
             #[cfg(feature = "postgres")]
             Self::Postgres(url) => unconnected(url)?.migrate_with(options).await,
         }

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use acta_core::internal::Feature;
 use acta_core::store::{Enqueued, Found, JobBatch, JobSpec, Operated};
 use acta_core::{
     Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Store, SystemClock, Traceparent,
@@ -198,11 +197,6 @@ impl Ledger {
         self.inner.remote.is_some()
     }
 
-    /// The answer to a call, or the default if the ledger is behind a server of 0.2.0, which does not know that call.
-    pub(crate) fn unless_unknown_call<T: Default>(&self, answer: Result<T>) -> Result<T> {
-        answer.or_else(|error| if error.is_invalid() && self.is_remote() { Ok(T::default()) } else { Err(error) })
-    }
-
     /// Sets a function that returns the current `traceparent` header value, as written by OpenTelemetry's propagator.
     /// Malformed values are ignored. Call this once, after opening the ledger.
     ///
@@ -342,12 +336,6 @@ impl Ledger {
     /// Registers the defaults for jobs of one name that have no Rust type.
     pub async fn register(&self, definition: Definition) -> Result<()> {
         self.perform().register(definition, None).await
-    }
-
-    /// Refuses a feature while the ledger admits releases that would mishandle it.
-    pub(crate) async fn require(&self, feature: Option<Feature>) -> Result<()> {
-        let Some((name, since)) = feature else { return Ok(()) };
-        self.store().format().await?.require(name, since)
     }
 
     /// Adds or replaces a limit of a queue. [`Queue::limits`](crate::ops::Queue::limits) has the other operations.

@@ -50,10 +50,6 @@ impl std::fmt::Debug for Stack {
     }
 }
 
-// `Outbox` was released with these traits, and a stack has no state that a panic could leave half changed.
-impl std::panic::UnwindSafe for Stack {}
-impl std::panic::RefUnwindSafe for Stack {}
-
 impl Default for Stack {
     fn default() -> Self {
         Self::new(Arc::default())

@@ -78,7 +78,7 @@ impl From<Interruption> for Outcome {
 }
 
 impl Outcome {
-    /// The outcome as applications and earlier releases know it: an interruption is a release or a snooze.
+    /// The outcome as applications know it: an interruption is a release or a snooze.
     #[doc(hidden)]
     pub fn without_reason(&self) -> Cow<'_, Self> {
         match Interruption::of(self) {

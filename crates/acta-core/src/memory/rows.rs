@@ -165,10 +165,6 @@ impl Rows for MemoryQueue {
         Ok(())
     }
 
-    fn format(&mut self) -> Result<crate::value::Format> {
-        Ok(self.common.format)
-    }
-
     fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
         Ok(self.common.record(kind.name(), key).filter(|record| record.expires_at > now).cloned())
     }

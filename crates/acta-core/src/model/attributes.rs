@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use serde::{Deserialize, Serialize};
 
 use crate::model::{FailedJob, Identity, Interruptions, Job, MAX_EDGES, Span, bounded, check_quantity, check_timeout};
-use crate::value::{Attachment, AttachmentId, Error, Format, JobId, Label, Name, Result, State, Timestamp};
+use crate::value::{Attachment, AttachmentId, Error, JobId, Label, Name, Result, State, Timestamp};
 
 /// The most entries in a job's metadata.
 pub const MAX_METADATA: usize = 32;
@@ -212,20 +212,6 @@ impl Attributes {
             Some(delay) => Err(Error::invalid("maxDelay", &delay.to_string(), "requires onDuplicate: replace")),
             None => check_timeout(self.timeout),
         }
-    }
-
-    pub(crate) fn require(&self, format: Format) -> Result<()> {
-        if !self.metadata.is_empty() {
-            return format.require("metadata", Format::METADATA);
-        }
-        if self.cost.is_some() {
-            return format.require("cost", Format::QUOTAS);
-        }
-        if !self.attachments.is_empty() {
-            return format.require("an attachment", Format::ATTACHMENTS);
-        }
-        let feature = if self.replaces() { "onDuplicate" } else { "timeout" };
-        if self.replaces() || self.timeout.is_some() { format.require(feature, Format::CONTROLS) } else { Ok(()) }
     }
 
     /// Whether the attributes link the job to other jobs.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::{Backoff, Span};
-use crate::value::{Feature, Format, Label, Name};
+use crate::value::{Label, Name};
 
 /// Defaults for jobs of one name. They apply to the options that an enqueue leaves unset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,9 +52,4 @@ impl Definition {
             timeout: None,
         }
     }
-}
-
-/// The newest feature that a definition uses.
-pub fn feature_of_definition(definition: &Definition) -> Option<Feature> {
-    definition.timeout.map(|_| ("timeout", Format::CONTROLS))
 }

@@ -12,7 +12,7 @@ use crate::model::{
     ALL_JOBS, Backoff, Dedup, Definition, JobSpec, MAX_LIMITS, MAX_LOST_LEASES, Span, WORKER_LOST, WORKER_PAUSE,
     bounded, check_budget, check_lease, check_timeout,
 };
-use crate::value::{Error, Feature, Format, Name, Namespace, Result};
+use crate::value::{Error, Name, Namespace, Result};
 
 const MAX_JOBDEFS: usize = 1_000;
 const MAX_BACKLOG: u32 = 1_000_000_000;
@@ -205,16 +205,6 @@ impl QueueConfig {
         self.on_lane_failure == Some(OnLaneFailure::Hold)
     }
 
-    /// The name of a setting in use that needs [`Format::CONTROLS`](crate::Format), if there is one.
-    pub(crate) fn newest_feature(&self) -> Option<&'static str> {
-        let features = [
-            ("timeout", self.timeout.is_some()),
-            ("onLaneFailure", self.holds_lanes()),
-            ("fairBy", self.fair_by.is_some()),
-        ];
-        features.into_iter().find_map(|(name, is_used)| is_used.then_some(name))
-    }
-
     /// Sets the settings that `patch` names, and resets those that it gives as null.
     pub fn patch(&mut self, patch: &Map<String, Value>) -> Result<()> {
         for (name, value) in patch {
@@ -286,21 +276,6 @@ pub fn split_config(mut config: QueueConfig) -> (QueueSettings, QueueConfig) {
 /// The reverse of [`split_config`].
 pub fn join_config(settings: &QueueSettings, rest: QueueConfig) -> QueueConfig {
     QueueConfig { lease: settings.lease, retention: settings.retention, ..rest }
-}
-
-/// The newest feature that these settings use.
-pub fn feature_of_config(config: &QueueConfig) -> Option<Feature> {
-    let mut quotas = config.limits.iter().flat_map(|limit| limit.partitions.values().chain([&limit.quota]));
-    let features = [
-        (("a schema", Format::SCHEMAS), config.schema.is_some()),
-        (("an on-failure handler", Format::METADATA), !config.on_failure.is_empty()),
-        (("maxBacklog", Format::QUOTAS), config.max_backlog.is_some()),
-        (("a shared limit", Format::QUOTAS), !config.sharers().is_empty()),
-        (("a limit's window", Format::QUOTAS), quotas.any(|quota| !quota.windows.is_empty())),
-        (("breaker", Format::GATES), config.breaker.is_some()),
-    ];
-    let newest = features.into_iter().find_map(|(feature, is_used)| is_used.then_some(feature));
-    newest.or(config.newest_feature().map(|name| (name, Format::CONTROLS)))
 }
 
 /// Whether a job's limit key depends on the payload.

@@ -4,14 +4,11 @@
 //! a reference, which has only what a job's limit key needs. A queue's settings are [resolved](resolve) when they are
 //! read, so each queue seems to have the limit itself. A change is [planned](plan) for all its queues and stored in one
 //! transaction.
-//!
-//! Releases before [`Format::OWNERS`] need a whole copy in place of each reference, and get one while the ledger admits
-//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Limit, QueueConfig, Quota};
-use crate::value::{Error, Format, Name, Namespace, Result};
+use crate::value::{Error, Name, Namespace, Result};
 
 /// The owner of a limit that these queues share.
 pub(crate) fn owner_among<'q>(queues: impl IntoIterator<Item = &'q Namespace>) -> Option<&'q Namespace> {
@@ -95,7 +92,6 @@ pub struct Plan {
 pub fn plan(
     queue: &Namespace,
     (before, after): (&QueueConfig, &QueueConfig),
-    format: Format,
     read: &mut dyn FnMut(&Namespace) -> Result<QueueConfig>,
 ) -> Result<Plan> {
     let mut planner = Planner {
@@ -112,7 +108,7 @@ pub fn plan(
     }
     let mut changes = Vec::new();
     for (queue, after) in planner.after.clone() {
-        let stored = if format.oldest < Format::OWNERS { after.clone() } else { planner.stored(&queue, &after)? };
+        let stored = planner.stored(&queue, &after)?;
         changes.push(Change { before: planner.before(&queue)?.clone(), queue, after, stored });
     }
     Ok(Plan { changes, regroupings })

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::model::CHILDREN_SIGNAL;
 use crate::model::steps::{StepName, short};
-use crate::value::{Format, Timestamp};
+use crate::value::Timestamp;
 
 /// A job that waits for this signal accepts any signal. Reaching its deadline adds nothing to the wait log.
 pub const ANY_SIGNAL: &str = "acta.signals";
@@ -24,11 +24,6 @@ pub fn is_for_children(signal: &str) -> bool {
 /// Whether the signal is reserved, so that callers may not send it.
 pub fn is_reserved(signal: &str) -> bool {
     takes_any(signal) || is_for_children(signal) || signal == crate::model::DEPENDENCIES_SIGNAL
-}
-
-/// Whether every release that the ledger admits wakes a job that waits for any signal.
-pub fn can_wait_for_any(format: Format) -> bool {
-    format.oldest >= Format::WAITS
 }
 
 /// The name of the note that records that an operator ended the sleep with this deadline.

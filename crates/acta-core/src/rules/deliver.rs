@@ -7,7 +7,7 @@ use super::enqueue::Lanes;
 use super::{Rows, Rules};
 use crate::interface::{Delivered, Enqueued, RecordKind, RequestKey, check_deliveries};
 use crate::model::{Dedup, JobSpec, KeyRecord, QueueConfig, TOMBSTONE, is_request_key, request_retention};
-use crate::value::{Format, JobId, Label, Result, State, Timestamp};
+use crate::value::{JobId, Label, Result, State, Timestamp};
 
 /// The placeholder job id of a closed delivery, recorded with the cancelled state.
 const CLOSED: &str = "closed";
@@ -106,11 +106,10 @@ impl<R: Rows> Rules<'_, R> {
         Ok(Some(answers))
     }
 
-    /// Whether an admitted release would not find timed keys, or an earlier request with this key has none.
+    /// Whether an earlier request with this key has no timed keys.
     fn needs_record(&mut self, key: &RequestKey) -> Result<bool> {
         let Some(untimed) = key.delivery_keys().next() else { return Ok(true) };
-        Ok(self.rows.format()?.oldest < Format::TIMED_KEYS
-            || self.rows.shared(RecordKind::Request, &key.record().key, self.now)?.is_some()
+        Ok(self.rows.shared(RecordKind::Request, &key.record().key, self.now)?.is_some()
             || self.delivered(&untimed)?.is_some())
     }
 

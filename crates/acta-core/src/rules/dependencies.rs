@@ -14,7 +14,7 @@ use crate::model::{
     MAX_EDGES,
 };
 use crate::rules::links::{Links, UNKNOWN_DEPENDENCY};
-use crate::value::{Error, Format, JobId, Name, Result, State, Timestamp};
+use crate::value::{Error, JobId, Name, Result, State, Timestamp};
 
 const PRUNED_FAILURE: &str = "has ended without success and was pruned; give its item a new key to run it again";
 
@@ -35,7 +35,6 @@ impl<R: Rows> Rules<'_, R> {
         if !jobs.iter().any(|(_, job)| job.attributes.are_linked() || lineage.is_some()) {
             return Ok(());
         }
-        self.rows.format()?.require("a workflow", Format::WORKFLOWS)?;
         crate::value::check_size(
             "number of dependencies",
             jobs.iter().map(|(_, job)| job.attributes.after.len()).sum(),

@@ -73,8 +73,7 @@ impl<R: Rows> Rules<'_, R> {
     fn check(&mut self, job: &JobSpec) -> Result<()> {
         let definition = self.definition_of(job)?;
         job.check(self.rows.queue().namespace.family(), definition.as_ref())?;
-        self.policy()?.check_cost(job)?;
-        if job.attributes.is_empty() { Ok(()) } else { job.attributes.require(self.rows.format()?) }
+        self.policy()?.check_cost(job)
     }
 
     pub(super) fn definition_of(&mut self, job: &JobSpec) -> Result<Option<Definition>> {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fencing::claim_status;
 use crate::interface::{Claimant, FileStep, FileWrite, Found, Openness};
-use crate::value::{Attachment, AttachmentId, Error, FileName, Format, JobId, Namespace, Result, Timestamp};
+use crate::value::{Attachment, AttachmentId, Error, FileName, JobId, Namespace, Result, Timestamp};
 
 /// How long an unused upload is kept. A repeated request with an idempotency key is recognised for the same time.
 pub const UPLOAD_MS: i64 = 86_400_000;
@@ -71,8 +71,6 @@ pub trait FileRows {
 pub struct FileContext<'c> {
     /// The ledger's name, for errors.
     pub place: &'c str,
-    /// The ledger's format.
-    pub format: Format,
     /// Whether the ledger accepts writes.
     pub openness: Openness,
     /// The current time.
@@ -95,7 +93,6 @@ pub fn write_file(rows: &mut dyn FileRows, write: &FileWrite, context: &FileCont
         return rows.save_chunk(id, *nth, bytes).map(|()| file.attachment);
     }
     context.openness.check(context.place)?;
-    context.format.require("an attachment", Format::ATTACHMENTS)?;
     if let FileStep::Begin(name) = step {
         return begin(rows, write, name, context.now);
     }

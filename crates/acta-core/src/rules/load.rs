@@ -12,7 +12,7 @@ use crate::model::sharing::owner_among;
 use crate::model::{
     HOLD, Identity, LimitUsage, MAX_PERIOD_MS, Meter, NEED, QueueConfig, Throttle, current_slice, tagged, untagged,
 };
-use crate::value::{Error, Format, JobId, Name, Namespace, Result, Timestamp};
+use crate::value::{Error, JobId, Name, Namespace, Result, Timestamp};
 
 /// The slots and throttles in use, by limit key, in all the queues that share the limit.
 pub(super) struct Load {
@@ -296,7 +296,6 @@ impl<R: Rows> Rules<'_, R> {
 
     /// See [`Store::hold_limit`](crate::Store::hold_limit).
     pub fn hold_limit(&mut self, key: &str, until: Option<Timestamp>) -> Result<()> {
-        self.rows.format()?.require("holding a limit", Format::QUOTAS)?;
         if let Some(until) = until.filter(|until| until.since_ms(self.now) > MAX_PERIOD_MS) {
             return Err(Error::invalid("until", &until.to_string(), "is more than the 31 days that a hold may last"));
         }

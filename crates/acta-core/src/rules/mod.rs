@@ -65,7 +65,7 @@ use crate::model::{
     transition,
 };
 use crate::rules::links::Links;
-use crate::value::{Error, Format, JobId, Json, Label, Random, Result, State, Timestamp};
+use crate::value::{Error, JobId, Json, Label, Random, Result, State, Timestamp};
 
 /// The operations on one namespace's rows at a fixed time.
 pub struct Rules<'a, R: Rows> {
@@ -74,8 +74,6 @@ pub struct Rules<'a, R: Rows> {
     random: &'a mut dyn Random,
     /// Read on first use.
     policy: Option<Arc<QueueConfig>>,
-    /// Read on first use.
-    format: Option<Format>,
     /// Read on first use.
     gate: Option<Gate>,
     gate_of_all: Option<Gate>,
@@ -94,7 +92,6 @@ impl<'a, R: Rows> Rules<'a, R> {
             now,
             random,
             policy: None,
-            format: None,
             gate: None,
             gate_of_all: None,
             is_cut_short: false,
@@ -194,7 +191,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         job_state.apply(step, facts);
         if job_state.state == State::Ready && (before.0 != State::Ready || (job_state.is_candidate() && !was_candidate))
         {
-            self.note_ready(job_state, due_at)?;
+            self.note_ready(job_state, due_at);
         }
         let mut ended_lane = None;
         if step.effects.contains(&Effect::Finish) {
@@ -234,16 +231,9 @@ impl<'a, R: Rows> Rules<'a, R> {
         }
     }
 
-    /// Whether every release that the ledger admits supports [`Format::TRACES`].
-    fn keeps_traces(&mut self) -> Result<bool> {
-        let format = self.format.map_or_else(|| self.rows.format(), Ok)?;
-        Ok(self.format.insert(format).oldest >= Format::TRACES)
-    }
-
     /// Records that a job has become claimable: now, or at `due_at` if that has passed.
-    fn note_ready(&mut self, job_state: &mut JobState, due_at: Option<Timestamp>) -> Result<()> {
-        job_state.wait_until = self.keeps_traces()?.then(|| due_at.map_or(self.now, |at| at.min(self.now)));
-        Ok(())
+    fn note_ready(&self, job_state: &mut JobState, due_at: Option<Timestamp>) {
+        job_state.wait_until = Some(due_at.map_or(self.now, |at| at.min(self.now)));
     }
 
     /// Moves one job between counters and records the change in the current throughput bucket.
@@ -269,7 +259,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         let identity = self.rows.outline(row)?;
         let Some(key) = &identity.dedup_key else { return Ok(()) };
         let Some(record) = self.rows.key(key)?.filter(|record| record.id == identity.id) else { return Ok(()) };
-        if identity.attributes.replaces() && self.keeps_traces()? {
+        if identity.attributes.replaces() {
             self.rows.save_key(key, &KeyRecord { digest: KeyRecord::RELEASED, expires_at: None, ..record })
         } else {
             self.rows.remove_key(key)

@@ -63,7 +63,7 @@ impl<R: Rows> Rules<'_, R> {
         if let Some((row, mut head)) = self.rows.lane_head(lane.number)? {
             head.lane_paused = paused;
             if head.is_candidate() {
-                self.note_ready(&mut head, None)?;
+                self.note_ready(&mut head, None);
             }
             self.rows.save(row, &head)?;
         }

@@ -24,10 +24,6 @@ pub trait Rows {
     fn policy(&mut self) -> Result<QueueConfig> {
         Ok(QueueConfig::default())
     }
-    /// Which releases may use the ledger.
-    fn format(&mut self) -> Result<crate::value::Format> {
-        Ok(crate::value::Format::default())
-    }
     /// Pauses or resumes the namespace.
     fn set_queue_paused(&mut self, paused: bool) -> Result<()>;
     /// A job definition that the ledger knows.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::{Rows, Rules};
 use crate::interface::{JobUpdate, Spawn, Spawned};
 use crate::model::{Attributes, JobSpec, LANE_PREFIX, MAX_CHILDREN, MAX_DEPTH, MAX_SPAWNED, StepTimes};
-use crate::value::{Error, Format, JobId, Json, Label, Result};
+use crate::value::{Error, JobId, Json, Label, Result};
 
 /// What new children inherit.
 #[derive(Clone, Debug)]
@@ -30,7 +30,6 @@ impl<R: Rows> Rules<'_, R> {
     /// Checks the parent's claim and limits. For a repeat, the inner error is the saved result.
     pub fn begin_spawn(&mut self, spawn: &Spawn) -> Result<Result<Lineage, Spawned>> {
         spawn.check()?;
-        self.rows.format()?.require("a workflow", Format::WORKFLOWS)?;
         let (row, _) = self.held(&spawn.id, &spawn.claimant)?;
         if let Some(saved) = self.rows.step(row, &spawn.step_name())? {
             return Spawned::from_step(&saved).map(Err);

@@ -1,7 +1,7 @@
 //! Queue settings, deletion, the format, logs and records for stores that load whole queues.
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::interface::{Amendment, Amendments, Common, Operated, Record, RecordKind};
+use crate::interface::{Amendment, Amendments, Operated, Record, RecordKind};
 use crate::memory::MemoryQueue;
 use crate::model::{QueueConfig, join_config, log, sharing, split_config};
 use crate::rules::Rules;
@@ -25,12 +25,11 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         config: &QueueConfig,
     ) -> Result<bool> {
         config.check()?;
-        let Common { openness, format, .. } = self.keeper.common()?;
-        openness.check(self.keeper.place())?;
+        self.keeper.common()?.openness.check(self.keeper.place())?;
         if self.config(namespace)? != *expected {
             return Ok(false);
         }
-        let plan = sharing::plan(namespace, (expected, config), format, &mut |other| self.config(other))?;
+        let plan = sharing::plan(namespace, (expected, config), &mut |other| self.config(other))?;
         for change in plan.changes.iter().filter(|change| change.queue != *namespace) {
             self.on_new(&change.queue, |_| Ok(()))?;
         }

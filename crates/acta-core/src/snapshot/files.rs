@@ -34,9 +34,9 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     }
 
     pub(super) fn write_file(&mut self, write: &FileWrite) -> Result<Attachment> {
-        let (Common { format, openness, .. }, place) = (self.keeper.common()?, self.keeper.place());
+        let (openness, place) = (self.keeper.common()?.openness, self.keeper.place());
         let job = write.step.job().map(|id| self.job(id)).transpose()?;
-        let context = FileContext { place: &place, format, openness, now: self.clock.now(), job };
+        let context = FileContext { place: &place, openness, now: self.clock.now(), job };
         files::write_file(self.files()?, write, &context)
     }
 

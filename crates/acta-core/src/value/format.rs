@@ -15,11 +15,11 @@ use crate::value::{Error, Result};
 pub struct Format {
     /// The format that the ledger has been migrated to.
     pub version: u32,
-    /// The oldest format that the ledger admits. Features of later formats are off.
+    /// The oldest format that the ledger admits.
     pub oldest: u32,
 }
 
-/// The format of a new ledger, with every feature enabled.
+/// The format of a new ledger.
 impl Default for Format {
     fn default() -> Self {
         Self::of(Self::CURRENT, Self::CURRENT)
@@ -32,34 +32,6 @@ impl Format {
     /// This release's format, and the oldest format that can run alongside it. A migration stops admitting older ones.
     #[doc(hidden)]
     pub const RELEASE: Self = Self::of(Self::CURRENT, 19);
-    /// The first format with timeouts, debouncing, held lanes and turns.
-    pub(crate) const CONTROLS: u32 = 5;
-    /// The first format with dependencies and children.
-    pub(crate) const WORKFLOWS: u32 = 6;
-    /// The first format with schedules stored in the ledger.
-    pub(crate) const STORED_SCHEDULES: u32 = 6;
-    /// The first format with attachments.
-    pub(crate) const ATTACHMENTS: u32 = 7;
-    /// The first format that records when a job became claimable, and which job last held a released key.
-    pub(crate) const TRACES: u32 = 9;
-    /// The first format with the breaker and paused robots.
-    pub(crate) const GATES: u32 = 9;
-    /// The first format with waits for any signal, and with tokens that follow their jobs.
-    pub(crate) const WAITS: u32 = 9;
-    /// The first format with shared limits, windows, costs, holds and a cap on the backlog.
-    pub(crate) const QUOTAS: u32 = 11;
-    /// The first format with metadata and failure queues.
-    pub(crate) const METADATA: u32 = 11;
-    /// The first format with schemas and business calendars.
-    pub(crate) const SCHEMAS: u32 = 12;
-    /// The first format in which only its owner stores a shared limit.
-    #[doc(hidden)]
-    pub const OWNERS: u32 = 15;
-    /// The first format whose claims record which of Acta's workers has made them.
-    #[doc(hidden)]
-    pub const HOLDERS: u32 = 17;
-    /// The first format that keeps a client's request only under timed keys.
-    pub(crate) const TIMED_KEYS: u32 = 19;
     /// The format assumed for ledgers of release 0.1, which record none.
     #[doc(hidden)]
     pub const UNRECORDED: Self = Self::of(2, 1);
@@ -103,16 +75,15 @@ impl Format {
         if self.oldest <= Self::CURRENT { Ok(()) } else { Err(Error::not_admitted(place.to_string(), self.oldest)) }
     }
 
-    /// Refuses to use a feature of format `since` while the ledger admits releases that would mishandle it.
-    pub fn require(self, feature: &str, since: u32) -> Result<()> {
-        if self.oldest >= since {
+    /// Fails if the ledger still admits a release that cannot run beside this one.
+    pub fn check_migrated(self, place: impl fmt::Display) -> Result<()> {
+        if self.oldest >= Self::RELEASE.oldest {
             return Ok(());
         }
-        Err(Error::conflict(format!(
-            "{feature} cannot be used while the ledger admits format {}; replace the older processes, then run \
-             `orchestrator migrate --finalize`",
-            self.oldest
-        )))
+        Err(Error::Unreadable {
+            place: place.to_string(),
+            why: format!("it admits releases of format {}; run `orchestrator migrate` to upgrade it", self.oldest),
+        })
     }
 
     /// Refuses an `operation` that would lose data written by a later release.
@@ -133,22 +104,6 @@ impl fmt::Display for Format {
         write!(f, "format {}, which admits releases of format {} and later", self.version, self.oldest)
     }
 }
-
-/// A feature, and the oldest format whose releases handle it.
-pub type Feature = (&'static str, u32);
-
-/// Schedules that are stored in the ledger, so that any scheduler can fire them.
-pub const STORED_SCHEDULES: Feature = ("a stored schedule", Format::STORED_SCHEDULES);
-/// Schedules whose jobs have metadata or a cost.
-pub const SCHEDULE_ATTRIBUTES: Feature = ("a schedule with metadata or a cost", Format::METADATA);
-/// Schedules with holidays or a business day.
-pub const CALENDARS: Feature = ("a schedule with holidays or a business day", Format::SCHEMAS);
-
-/// Robots that an operator pauses.
-pub const PAUSED_ROBOTS: Feature = ("pausing a robot", Format::GATES);
-
-/// Tokens that read only the jobs which they have added.
-pub const FOLLOWERS: Feature = ("the right to follow", Format::WAITS);
 
 #[cfg(test)]
 mod tests {
@@ -176,11 +131,11 @@ mod tests {
     }
 
     #[test]
-    fn a_feature_is_on_in_a_new_or_finalized_ledger() {
-        let upgraded = Format::of(NOW, NOW - 1);
-        assert!(upgraded.require("a feature", NOW).unwrap_err().to_string().contains("migrate --finalize"));
-        assert_eq!(upgraded.require("an older feature", NOW - 1), Ok(()));
-        assert_eq!(upgraded.finalized().require("a feature", NOW), Ok(()));
-        assert_eq!(Format::default().require("a feature", NOW), Ok(()));
+    fn a_ledger_that_admits_the_release_before_last_needs_a_migration() {
+        for old in [Format::UNRECORDED, Format::of(16, 16), Format::of(19, 16)] {
+            assert!(old.check_migrated("here").unwrap_err().to_string().contains("orchestrator migrate"));
+            assert_eq!(old.migrated_by(Format::RELEASE).check_migrated("here"), Ok(()));
+        }
+        assert_eq!(Format::of(19, 19).check_migrated("here"), Ok(()));
     }
 }

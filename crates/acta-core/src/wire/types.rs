@@ -154,7 +154,7 @@ impl Wire for Failure {
     }
 }
 
-/// A server of 0.3 ignores the interruption, and sees a release or a snooze.
+/// An interruption is sent in a field of its own, beside the release or snooze that it amounts to.
 impl Wire for Settlement {
     fn encode(&self, out: &mut String) {
         let Self { id, claimant, outcome } = self;

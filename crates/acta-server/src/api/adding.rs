@@ -211,7 +211,7 @@ fn joined(of_file: Vec<String>, of_ledger: Vec<String>) -> Vec<String> {
 }
 
 /// The part of a body that a repeated request must match. Metadata may differ, since it can hold the id of each request.
-/// So may `typed`, which the clients of 0.4 do not send.
+/// So may `typed`, which says nothing about the job itself.
 fn compared_part(body: &[u8]) -> Cow<'_, [u8]> {
     #[derive(Deserialize)]
     struct Body<'a> {

@@ -209,7 +209,7 @@ struct Step {
 #[serde(rename_all = "camelCase")]
 struct Steps {
     items: Vec<Step>,
-    /// Whether the job can wait for `acta.signals`, which stands for any signal.
+    /// Always true: a job can wait for `acta.signals`, which stands for any signal.
     waits_for_any: bool,
     /// What `POST /jobs/{id}/waits` would answer without saving anything, by `KIND:COUNT:SIGNAL:LABEL`.
     known: BTreeMap<String, KnownWait>,
@@ -226,7 +226,7 @@ async fn steps(State(app): AppState, caller: Caller, Job(found): Job) -> Reply<S
     }
     let known = jobs.known_waits(&found, &saved).await?;
     let items = steps.into_iter().map(|TimedStep { name, value, times }| Step { name, value, times }).collect();
-    Ok(Json(Steps { items, waits_for_any: jobs.can_wait_for_any().await?, known, replay }))
+    Ok(Json(Steps { items, waits_for_any: true, known, replay }))
 }
 
 #[derive(Deserialize, ToSchema)]

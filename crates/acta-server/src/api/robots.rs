@@ -426,11 +426,9 @@ async fn settle(
     Body(mut request): Body<SettleRequest>,
 ) -> Reply<Settled> {
     let robot = caller.robot(request.robot)?;
-    let has_several_waits = request.settlements.iter().any(SettlementInput::has_several_waits);
-    let can_wait_for_any = has_several_waits && app.ledger.jobs().can_wait_for_any().await?;
     let now = app.now();
     for input in &mut request.settlements {
-        input.join_waits(now, can_wait_for_any);
+        input.join_waits(now);
         input.end_by(now);
     }
     let inputs: Vec<_> = request.settlements.iter().map(|input| (input.id.clone(), input.ignored())).collect();

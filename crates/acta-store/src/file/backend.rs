@@ -12,7 +12,7 @@ use acta_core::snapshot::SnapshotBackend;
 use acta_core::stats::Vitals;
 use acta_core::store::Finding;
 use acta_core::trend::MeasuresByMinute;
-use acta_core::{Clock, Error, Family, JobId, Name, Namespace, Result, Timestamp};
+use acta_core::{Clock, Error, Family, Format, JobId, Name, Namespace, Result, Timestamp};
 
 use super::backup;
 use super::common;
@@ -234,10 +234,9 @@ fn parse_common(root: &Path, bytes: &[u8]) -> Result<(Common, Unknown)> {
     })
 }
 
-/// Fails if the ledger does not admit this release. Other errors are left to the calls that encounter them.
-pub(super) fn check_admitted(root: &Path) -> Result<()> {
-    let bytes = disk::read(&root.join(COMMON)).unwrap_or_default().unwrap_or_default();
-    utf8(&bytes).ok().and_then(common::format).map_or(Ok(()), |format| format.check_admitted(root.display()))
+/// The ledger's format, unless the ledger is new or its file cannot be read.
+pub(super) fn recorded_format(root: &Path) -> Option<Format> {
+    common::format(utf8(&disk::read(&root.join(COMMON)).ok()??).ok()?)
 }
 
 /// A file that can't be read, as a finding.

@@ -51,7 +51,7 @@ pub(super) fn format(text: &str) -> Option<Format> {
     struct Stamp {
         format: Option<Format>,
     }
-    serde_json::from_str::<Stamp>(text).ok()?.format
+    Some(serde_json::from_str::<Stamp>(text).ok()?.format.unwrap_or(Format::UNRECORDED))
 }
 
 pub(super) fn read(text: &str) -> Result<(Common, Unknown), ParseError> {
@@ -88,17 +88,12 @@ pub(super) fn write(
     exists: impl Fn(&Namespace) -> bool,
 ) -> serde_json::Result<Vec<u8>> {
     let mode = Some(common.openness.clone()).filter(|openness| *openness != Openness::Open);
-    let (openness, mode) = if common.format.oldest > Format::UNRECORDED.version {
-        (Some(FirstOpenness::Barrier), mode)
-    } else {
-        (mode.map(FirstOpenness::Readable), None)
-    };
     let stored = CommonText {
-        format: Some(common.format).filter(|format| *format != Format::UNRECORDED),
+        format: Some(common.format),
         last_number: common.last_number,
         names: common.names().cloned().collect(),
         definitions: common.definitions().cloned().collect(),
-        openness,
+        openness: Some(FirstOpenness::Barrier),
         mode,
         throttles: common.throttles.clone(),
         policies: common.policies.clone(),

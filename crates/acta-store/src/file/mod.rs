@@ -69,14 +69,19 @@ pub struct FileStore {
 impl FileStore {
     /// Opens the ledger in the directory `root`. The first write creates the directory if necessary.
     ///
-    /// Rejects network file systems, and a ledger that does not admit this release.
+    /// Rejects network file systems, a ledger that needs a migration, and one that does not admit this release.
     pub fn open(root: impl AsRef<Path>, options: Options) -> Result<Self> {
-        let root = root.as_ref().to_owned();
+        let root = root.as_ref();
+        backend::recorded_format(root).unwrap_or_default().check_migrated(root.display())?;
+        Self::open_unmigrated(root.to_owned(), options)
+    }
+
+    fn open_unmigrated(root: PathBuf, options: Options) -> Result<Self> {
         if root.exists() && !root.is_dir() {
             return Err(disk::unavailable(&root, "is not a folder"));
         }
         filesystem::refuse_network(&root.join("queues"))?;
-        backend::check_admitted(&root)?;
+        backend::recorded_format(&root).unwrap_or_default().check_admitted(root.display())?;
         let random = match options.random {
             Some(random) => random,
             None => Box::new(crate::random::system_random()?),
@@ -97,24 +102,26 @@ impl FileStore {
     }
 
     /// Records this release's format. The files need no other change.
-    pub(crate) async fn migrate(&self, options: &MigrateOptions) -> Result<()> {
-        let before = self.format().await?;
+    pub(crate) async fn migrate(root: PathBuf, options: &MigrateOptions) -> Result<()> {
+        let store = Self::open_unmigrated(root, Options::default())?;
+        let before = store.format().await?;
         let after = before.migrated_by(Format::RELEASE);
         if after == before {
             return Ok(());
         }
         options.check_format(before)?;
-        let processes = self.records(RecordKind::Process.name().into(), None).await?;
+        let processes = store.records(RecordKind::Process.name().into(), None).await?;
         options.check_processes(&processes, after.oldest)?;
         if before == Format::UNRECORDED {
-            warn_of_first_workers(&self.unrecorded_workers(&processes).await?);
+            warn_of_first_workers(&store.unrecorded_workers(&processes).await?);
         }
-        self.run(Access::Change, |store| {
-            let mut common = store.keeper.common()?;
-            common.format = common.format.migrated_by(Format::RELEASE);
-            store.keeper.save_common(&common)
-        })
-        .await
+        store
+            .run(Access::Change, |store| {
+                let mut common = store.keeper.common()?;
+                common.format = common.format.migrated_by(Format::RELEASE);
+                store.keeper.save_common(&common)
+            })
+            .await
     }
 
     /// The live workers that belong to none of these processes.

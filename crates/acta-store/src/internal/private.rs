@@ -77,7 +77,7 @@ impl PrivateStore {
         match (address.migrate_with(&options).await, opened) {
             (Ok(_), _) => Self::open_as_it_is(address).await,
             (Err(error), Ok(opened)) => {
-                tracing::warn!("{address} works without this release's features: {error}");
+                tracing::warn!("{address} works, but could not be migrated: {error}");
                 Ok(opened)
             }
             (Err(Error::Misconfigured { place, why, .. }), Err(_)) => Err(Error::misconfigured(

@@ -160,8 +160,7 @@ pub(super) fn swap_config(
     expected: &QueueConfig,
     new: &QueueConfig,
 ) -> Result<bool> {
-    let format = codec::format(&session.one(statement!("format"), &[])?)?;
-    let plan = sharing::plan(namespace, (expected, new), format, &mut |other| config(session, other))?;
+    let plan = sharing::plan(namespace, (expected, new), &mut |other| config(session, other))?;
     for Change { queue, before, after, .. } in &plan.changes {
         if !before.limits.is_empty() && !after.is_partitioned_like(before) {
             // Wait for applications' transactions before locking out claims, so that workers go on meanwhile.
@@ -248,9 +247,9 @@ pub(super) fn delete_queue(
     session.defer(statement!("begin"), &[])?;
     let (ns, _) = session.namespace(namespace)?.ok_or_else(|| Error::not_found("queue", &namespace.to_string()))?;
     with_rules(session, None, namespace, |rules| rules.check_deletion(force))?;
-    let (before, format) = (config(session, namespace)?, codec::format(&session.one(statement!("format"), &[])?)?);
+    let before = config(session, namespace)?;
     let after = sharing::without_shared_limits(before.clone());
-    let plan = sharing::plan(namespace, (&before, &after), format, &mut |other| config(session, other))?;
+    let plan = sharing::plan(namespace, (&before, &after), &mut |other| config(session, other))?;
     carry_out(session, clock, namespace, plan)?;
     session.all(statement!("unlink_queue"), params![ns => INT4])?;
     session.execute(statement!("mark_deleted"), params![ns => INT4]).map(drop)

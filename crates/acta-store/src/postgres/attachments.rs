@@ -69,7 +69,6 @@ pub(super) fn write(session: &Session, clock: Option<&dyn Clock>, write: &FileWr
     let context = FileContext {
         job: write.step.job().map(lock).transpose()?,
         place: session.place(),
-        format: codec::format(&session.one(statement!("format"), &[])?)?,
         openness: session.openness()?,
         now: now(session, clock)?,
     };

@@ -260,11 +260,7 @@ pub(super) fn step(row: &Row) -> Result<TimedStep> {
 }
 
 pub(super) fn format(row: &Row) -> Result<acta_core::Format> {
-    format_at(row, 0)
-}
-
-pub(super) fn format_at(row: &Row, from: usize) -> Result<acta_core::Format> {
-    Ok(acta_core::Format::of(get::<i32>(row, from)?.unsigned_abs(), get::<i32>(row, from + 1)?.unsigned_abs()))
+    Ok(acta_core::Format::of(get::<i32>(row, 0)?.unsigned_abs(), get::<i32>(row, 1)?.unsigned_abs()))
 }
 
 /// The offset from a state's counter to its business failure counter.

@@ -156,7 +156,7 @@ fn refused(place: String, family: Option<Family>, refusal: &Refused, message: &s
         },
         "format" => return Error::not_admitted(place, refusal.given.parse().unwrap_or(u32::MAX)),
         "cancelled" => Error::coded_conflict(crate::internal::CANCELLED, message),
-        "unfinalized" | "reused" => Error::conflict(message),
+        "reused" => Error::conflict(message),
         "link" => {
             let what = LINK_FIELDS.into_iter().find(|field| *field == refusal.what);
             Error::invalid(what.unwrap_or("job"), &refusal.given, &refusal.existing)

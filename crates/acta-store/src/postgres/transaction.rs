@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use tokio_postgres::Row;
 
 use super::PostgresStore;
-use super::codec::{self, get};
+use super::codec::get;
 use super::connection::capacity::Call;
 use super::connection::{Client, Connections};
 use super::rows::PgRows;
@@ -66,7 +66,7 @@ pub(super) fn with_context<T>(
     let (ns, queue) = session.queue_named(namespace, &context)?;
     let now = clock.map_or_else(|| get(&context, 6).map(Timestamp::from_millis), |clock| Ok(clock.now()))?;
     let mut rows = PgRows::new(session, ns, queue, now);
-    rows.settings = Some((get(&context, 5)?, codec::format_at(&context, 7)?));
+    rows.policy = Some(get(&context, 5)?);
     // These operations use no random values.
     let mut random = Seeded::new(0);
     let result = operation(&mut Rules::new(&mut rows, now, &mut random))?;

@@ -41,8 +41,7 @@ pub(super) fn swap_config(
     if config(session, namespace)? != *expected {
         return Ok(false);
     }
-    let format = super::migrate::format(session.db)?;
-    let plan = sharing::plan(namespace, (expected, new), format, &mut |other| config(session, other))?;
+    let plan = sharing::plan(namespace, (expected, new), &mut |other| config(session, other))?;
     for Change { queue, before, after, stored } in plan.changes {
         write_config(session, &queue, stored)?;
         let Some((ns, queue)) = session.namespace(&queue)? else { continue };

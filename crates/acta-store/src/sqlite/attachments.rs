@@ -6,7 +6,7 @@ use acta_core::{Attachment, AttachmentId, Error, JobId, Namespace, Result, Times
 
 use super::connection::{Db, Statement, statement};
 use super::session::Session;
-use super::{codec, list, migrate};
+use super::{codec, list};
 
 /// The maximum number of chunks that one purge deletes. SQLite must read their pages to free them.
 const MAX_PURGED: usize = 32;
@@ -57,8 +57,8 @@ impl FileRows for Session<'_> {
 
 pub(super) fn write(session: &mut Session<'_>, write: &FileWrite, place: &str) -> Result<Attachment> {
     let job = write.step.job().map(|id| list::Indexes(session).job(id, true)).transpose()?;
-    let (format, openness, now) = (migrate::format(session.db)?, session.openness()?, session.environment.clock.now());
-    files::write_file(session, write, &FileContext { place, format, openness, now, job })
+    let (openness, now) = (session.openness()?, session.environment.clock.now());
+    files::write_file(session, write, &FileContext { place, openness, now, job })
 }
 
 pub(super) fn of_job(session: &mut Session<'_>, id: &JobId) -> Result<Vec<Attachment>> {

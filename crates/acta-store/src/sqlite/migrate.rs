@@ -23,7 +23,7 @@ type Found = Option<(i64, Format)>;
 pub(super) fn create_or_accept(db: &Db) -> Result<()> {
     match inspect(db)? {
         None => migrate(db, &MigrateOptions::default()).map(drop),
-        Some((version, _)) if version >= newest() => Ok(()),
+        Some((version, format)) if version >= newest() => format.check_migrated(db.place()),
         Some((version, _)) => {
             let why =
                 format!("its schema is version {version}; `orchestrator migrate` upgrades it to version {}", newest());

@@ -5,7 +5,7 @@ use acta_core::{Clock as _, Error, Store, SystemClock};
 use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres, sqlite};
 use acta_testkit::block_on;
 use acta_testkit::fixture::{namespace, new_job};
-use acta_testkit::postgres::{Database, Server, sql};
+use acta_testkit::postgres::{Database, Server};
 
 use crate::common;
 
@@ -27,7 +27,7 @@ async fn add(store: &dyn Store, key: &RequestKey) -> Delivered {
     store.add_request(JobBatch::new(namespace("q"), vec![new_job()]), key.clone()).await.unwrap().remove(0)
 }
 
-/// Whether the request has a record, a delivery key that earlier releases find, and a timed key.
+/// Whether the request has a record, an untimed delivery key, and a timed key.
 async fn traces(store: &dyn Store, key: &RequestKey) -> [bool; 3] {
     let records = store.records(RecordKind::Request.name().into(), Some(key.record().key.clone())).await.unwrap();
     let keys = key.delivery_keys().take(1).chain(key.timed_keys().take(1)).collect();
@@ -35,16 +35,16 @@ async fn traces(store: &dyn Store, key: &RequestKey) -> [bool; 3] {
     [!records.is_empty(), owners[0].is_some(), owners[1].is_some()]
 }
 
-/// The ledger must still admit release 0.4.
-async fn is_stored_once_after_finalizing(store: &dyn Store) {
+async fn is_stored_once(store: &dyn Store) {
     let (before, after) = (key_at(1, 7), key_at(2, 7));
-    let first = add(store, &before).await;
+    // A file ledger stores a request in this way, and so did release 0.4.
+    before.take(store).await.unwrap();
+    let first = store.add_once(namespace("q"), before.deliveries(vec![new_job()])).await.unwrap().remove(0);
     assert_eq!(traces(store, &before).await, [true, true, false]);
 
     let no_jobs = JobBatch::new(namespace("q"), vec![]);
     store.add_request(no_jobs, key_with(3, 7, "nothing")).await.unwrap();
 
-    store.finalize().await.unwrap();
     assert!(is_refused(store, key_at(3, 7)).await);
     assert!(is_refused(store, key_with(1, 7, "other")).await);
     assert!(!after.was_accepted(store, &namespace("q")).await.unwrap());
@@ -59,20 +59,16 @@ async fn is_stored_once_after_finalizing(store: &dyn Store) {
 #[test]
 fn a_key_is_stored_once_on_sqlite() {
     let folder = tempfile::tempdir().unwrap();
-    let open = || SqliteStore::open(folder.path().join("acta.db"), sqlite::Options::default()).unwrap();
-    drop(open());
-    let db = rusqlite::Connection::open(folder.path().join("acta.db")).unwrap();
-    db.execute("UPDATE acta_ledger SET oldest_format = 16", []).unwrap();
-    block_on(is_stored_once_after_finalizing(&open()));
+    let store = SqliteStore::open(folder.path().join("acta.db"), sqlite::Options::default()).unwrap();
+    block_on(is_stored_once(&store));
 }
 
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn a_key_is_stored_once_on_postgres() {
     let database = Database::new(Server::shared_url(), Some(common::template()));
-    sql(&database.url(), "UPDATE acta.ledger SET oldest_format = 16").unwrap();
     let store = PostgresStore::new(&database.url().parse().unwrap(), postgres::Options::default()).unwrap();
-    block_on(is_stored_once_after_finalizing(&store));
+    block_on(is_stored_once(&store));
 }
 
 #[test]

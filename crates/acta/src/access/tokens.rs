@@ -114,14 +114,9 @@ pub async fn create(ledger: &Ledger, token: Token) -> Result<String> {
     if let Some(at) = token.expires_at.filter(|_| token.is_expired(token.created_at)) {
         return Err(Error::invalid("expiry", &at.to_string(), "is not in the future"));
     }
-    if token.grants.iter().any(|grant| grant.right == Right::Follow) {
-        // An earlier release cannot read a token list that contains this right.
-        ledger.require(Some(acta_core::internal::FOLLOWERS)).await?;
-    }
     let (secret, name) = (format!("{SECRET_PREFIX}{}", crate::internal::random_hex::<32>()?), token.name.clone());
     let prefix = if token.grants.is_empty() && token.expires_at.is_none() { "" } else { RESTRICTED };
     let sha256 = format!("{prefix}{}", crate::internal::sha256(&secret));
-    // Record this now as well as on revocation, because an earlier release may revoke without recording it.
     close(ledger).await?;
     if !TOKENS.put(ledger, name.as_str(), None, &StoredToken { token, sha256 }, Timestamp::MAX).await? {
         return Err(Error::conflict(format!("a token named {name} exists; revoke it or choose another name")));

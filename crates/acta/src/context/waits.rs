@@ -4,9 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use acta_core::internal::steps::StepName;
-use acta_core::internal::{
-    Deadline, PendingWait, WaitAnswer, WaitCall, WaitQuestion, ended_wait, resolve, suspension, waits,
-};
+use acta_core::internal::{Deadline, PendingWait, WaitAnswer, WaitCall, WaitQuestion, ended_wait, resolve, suspension};
 use acta_core::store::{Claimant, Outcome};
 use acta_core::{Json, Name, Span, Timestamp};
 use serde::Deserialize;
@@ -136,7 +134,7 @@ impl Context {
     }
 
     fn suspend_for(&self, pending: &PendingWait) -> JobError {
-        JobError::of(suspension(std::slice::from_ref(pending), self.now(), false))
+        JobError::of(suspension(std::slice::from_ref(pending), self.now()))
     }
 
     /// Whether a wait has returned its error in this run.
@@ -150,14 +148,12 @@ impl Context {
     }
 
     /// Combines all pending waits into one outcome, if the handler returned a wait's error or ignored it and succeeded.
-    pub(crate) async fn with_all_waits(&self, returned: Outcome) -> Outcome {
+    pub(crate) fn with_all_waits(&self, returned: Outcome) -> Outcome {
         if !matches!(returned, Outcome::Wait { .. } | Outcome::Snooze(_) | Outcome::Succeeded(_)) {
             return returned;
         }
         let left: Vec<_> = std::mem::take(&mut self.run().left).into_iter().map(Arc::unwrap_or_clone).collect();
-        let can_wait_for_any = left.len() > 1
-            && self.with_retries(|| self.queue().store.format()).await.is_ok_and(waits::can_wait_for_any);
-        suspension(&left, self.now(), can_wait_for_any)
+        suspension(&left, self.now())
     }
 }
 

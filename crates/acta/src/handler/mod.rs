@@ -115,7 +115,7 @@ impl Handler {
                 } else if let Some(excused) = context.excuse(outcome, None) {
                     *outcome = excused;
                 } else if context.is_waiting() {
-                    *outcome = Box::pin(context.with_all_waits(outcome.clone())).await;
+                    *outcome = context.with_all_waits(outcome.clone());
                 } else if let Some(until) = held.filter(|until| *outcome == Outcome::Snooze(*until)) {
                     *outcome = Interruption::new(EndReason::Held, "the handler has held a limit").until(until).into();
                 }

@@ -5,15 +5,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use acta_core::internal::{Holder, HolderId};
 use acta_core::store::{ClaimOptions, Contact};
-use acta_core::{Format, Namespace, Result, Timestamp};
+use acta_core::{Namespace, Result, Timestamp};
 
 use crate::Ledger;
 
 /// A longer gap may have been an outage. Maintenance runs every second, and an idle client asks every two.
 const MAX_GAP_MS: i64 = 3_000;
-/// How often a process asks whether an upgrade has been finalized.
-const FORMAT_INTERVAL_MS: i64 = 2_000;
-
 /// The state that the handles of a ledger share.
 #[derive(Default)]
 pub(crate) struct Contacts {
@@ -21,8 +18,6 @@ pub(crate) struct Contacts {
     direct: Option<Range<Timestamp>>,
     /// The same for the requests that workers have sent to this process.
     served: Option<Range<Timestamp>>,
-    /// Whether every release that the ledger admits understands a [`Holder`], and when that was read.
-    records_holders: Option<(bool, Timestamp)>,
     pub(crate) callers: crate::ops::claims::deaths::Callers,
 }
 
@@ -71,28 +66,10 @@ impl Ledger {
     }
 
     /// Completes the options of a claim by this worker, or by another kind of claimer.
-    pub(crate) async fn identify(&self, mut options: ClaimOptions, id: Option<HolderId>) -> Result<ClaimOptions> {
-        if let Some(id) = id
-            && self.knows_holders()
-            && (self.is_remote() || self.records_holders().await?)
-        {
-            options.holder = Some(Holder::new(id, self.is_serving()));
-        }
+    pub(crate) fn identify(&self, mut options: ClaimOptions, id: Option<HolderId>) -> ClaimOptions {
+        options.holder = id.filter(|_| self.knows_holders()).map(|id| Holder::new(id, self.is_serving()));
         options.contact = self.contact();
         options.contact.is_direct_worker = id.is_some() && !self.is_serving();
-        Ok(options)
-    }
-
-    async fn records_holders(&self) -> Result<bool> {
-        let (now, known) = (self.clock().now(), lock(self.contacts()).records_holders);
-        if let Some((answer, _)) = known.filter(|(yes, at)| *yes || now.since_ms(*at) < FORMAT_INTERVAL_MS) {
-            return Ok(answer);
-        }
-        let answer = match self.store().format().await {
-            Err(error) if error.is_unavailable() => return Err(error),
-            format => format.is_ok_and(|format| format.oldest >= Format::HOLDERS),
-        };
-        lock(self.contacts()).records_holders = Some((answer, now));
-        Ok(answer)
+        options
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::{CALENDARS, SCHEDULE_PREFIX, check_length};
+use acta_core::internal::{SCHEDULE_PREFIX, check_length};
 use acta_core::store::{Dedup, JobBatch, JobSpec};
 use acta_core::{Definition, Error, Json, Label, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -170,11 +170,6 @@ impl Schedule {
 
     pub(super) fn has_ticks_of(&self, other: &Self) -> bool {
         (&self.expression, &self.timezone, &self.calendar) == (&other.expression, &other.timezone, &other.calendar)
-    }
-
-    /// Refuses a calendar while the ledger admits schedulers that would ignore it.
-    pub(super) async fn require_calendar(&self, ledger: &crate::Ledger) -> Result<()> {
-        ledger.require((!self.calendar.is_empty()).then_some(CALENDARS)).await
     }
 
     /// Fails if a queue with these settings would refuse or fail each of its jobs.

@@ -128,7 +128,6 @@ impl Scheduler {
         let (ledger, name) = (&self.ledger, own.name.as_str());
         let (mut started, began) = (started.lock().await, Instant::now());
         if started.is_none() {
-            own.require_calendar(ledger).await?;
             ledger.register(own.definition.clone()).await?;
             if let Some(mark) = REMOVED.get(ledger, name).await? {
                 REMOVED.remove(ledger, name, mark.version).await?;

@@ -2,7 +2,6 @@
 
 use acta_core::store::{JobBatch, RecordKind};
 use acta_core::{Error, JobId, Json, Label, Result, Timestamp};
-use acta_store::internal::health::Recurring;
 use serde::{Deserialize, Serialize};
 
 use super::{Missed, Schedule};
@@ -164,13 +163,6 @@ impl ScheduleStatus {
             if is_newer || silent_ms >= CONFIRM_MS {
                 (self.declared_at, self.confirmed_at) = (self.declared_at.max(started_at.or(Some(now))), Some(now));
             }
-            return Ok(());
-        }
-        if started_at.is_some() && self.declared_at.is_none() {
-            // An earlier release wrote this declaration. It declares only at startup, and never confirms.
-            static MIXED: Recurring =
-                Recurring::new("an earlier release has replaced this process's declaration of a schedule");
-            MIXED.warn(&format!("restart this process to put its {} in force", own.name));
             return Ok(());
         }
         if !is_newer && (silent_ms <= ABANDONED_MS || !has_watched) {

@@ -1,6 +1,6 @@
 //! Schedules that the ledger keeps, for applications that cannot run a scheduler.
 
-use acta_core::internal::{SCHEDULE_ATTRIBUTES, STORED_SCHEDULES, failure_queue, if_supported};
+use acta_core::internal::{failure_queue, if_supported};
 use acta_core::{Error, Label, Name, Namespace, Result, Timestamp};
 use acta_store::internal::health::Health;
 use futures_util::StreamExt;
@@ -31,11 +31,6 @@ impl Ledger {
         let schedule = schedule.checked()?;
         check(&schedule)?;
         schedule.check_under(&self.policy(&schedule.queue).await?.0)?;
-        self.require(Some(STORED_SCHEDULES)).await?;
-        if schedule.cost.is_some() || !schedule.metadata.is_empty() {
-            self.require(Some(SCHEDULE_ATTRIBUTES)).await?;
-        }
-        schedule.require_calendar(self).await?;
         let name = schedule.name.as_str();
         let author = self.author().actor.clone().unwrap_or_else(|| Label::trusted("application"));
         loop {

@@ -123,7 +123,7 @@ impl Queue {
     /// The queue's schema, for a caller who may add to it.
     #[doc(hidden)]
     pub async fn schema(&self) -> Result<Option<Schema>> {
-        let text = self.ledger.unless_unknown_call(self.ledger.perform().schema(self.namespace().clone()).await)?;
+        let text = self.ledger.perform().schema(self.namespace().clone()).await?;
         text.and_then(|text| serde_json::from_str(&text).ok()).map(Schema::new).transpose()
     }
 

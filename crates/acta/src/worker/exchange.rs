@@ -186,7 +186,7 @@ impl Exchange {
         // backlog, so that the results of running jobs do not wait.
         let wave = (!settlements.is_empty() || !self.is_idle)
             .then(|| Wave { namespace: queue.namespace.clone(), settlements });
-        let options = queue.ledger.identify(options, Some(self.id)).await?;
+        let options = queue.ledger.identify(options, Some(self.id));
         queue.ledger.note_call(queue.store.exchange_with(wave, Claim { why, ..claim }, options).await)
     }
 

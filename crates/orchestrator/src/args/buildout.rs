@@ -160,7 +160,7 @@ pub(crate) struct AddArgs {
     pub(crate) priority: Option<u8>,
 
     /// Job name; selects the job definition that supplies the item's defaults
-    #[arg(long = "job-name", alias = "name", value_name = "NAME", display_order = 1)]
+    #[arg(long = "job-name", value_name = "NAME", display_order = 1)]
     pub(crate) name: Option<String>,
     /// Add this file, of up to 100 MiB, as an input of the item; may be repeated
     #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "replace_failed"])]
@@ -175,7 +175,6 @@ fn on_duplicate() -> impl TypedValueParser<Value = OnDuplicate> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
     /// One JSON object per line
-    #[value(alias = "json")]
     Jsonl,
     /// Delimited text with a header row
     Csv,

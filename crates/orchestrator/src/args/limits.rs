@@ -16,7 +16,7 @@ pub(crate) enum LimitsCommand {
         #[command(flatten)]
         limit: LimitArgs,
         /// Only for jobs with this name
-        #[arg(long = "job-name", alias = "job", value_name = "NAME", value_parser = |text: &str| Name::new("job", text))]
+        #[arg(long = "job-name", value_name = "NAME", value_parser = |text: &str| Name::new("job", text))]
         job: Option<Name>,
         /// JSON pointer into the payload, such as /tenant; each value is limited separately
         #[arg(long, value_name = "POINTER")]
@@ -40,7 +40,6 @@ pub(crate) enum LimitsCommand {
     /// List limits with their usage
     List(QueueArgs),
     /// Delete a limit from one queue
-    #[command(alias = "remove")]
     Delete(LimitArgs),
     /// End the holds that handlers have put on a limit
     Resume(LimitArgs),

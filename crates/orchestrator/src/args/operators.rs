@@ -113,7 +113,7 @@ pub(crate) struct MigrateArgs {
     #[arg(long)]
     pub(crate) sql: bool,
 
-    /// Also stop admitting older releases, which turns on the new features and rules out a rollback
+    /// Also stop admitting older releases, which rules out a rollback
     #[arg(long, conflicts_with = "sql")]
     pub(crate) finalize: bool,
 

@@ -121,7 +121,6 @@ pub(crate) enum DrainsCommand {
         id: String,
     },
     /// Stop a drain from claiming; its running items finish
-    #[command(alias = "stop")]
     Cancel {
         /// The drain's id
         id: String,
@@ -210,7 +209,6 @@ pub(crate) enum SchedulesCommand {
     /// Resume a schedule from its next tick
     Resume(ScheduleArgs),
     /// Delete a schedule from all servers, until one that still declares it starts
-    #[command(alias = "remove")]
     Delete(ScheduleArgs),
     /// Encrypt the payloads of stored schedules with the first key, before an older one is removed
     Reencrypt,

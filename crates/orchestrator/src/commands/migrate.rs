@@ -58,9 +58,7 @@ async fn finish(settings: &Settings, printer: &Printer, args: &MigrateArgs) -> R
     if format.version < Format::CURRENT {
         printer.complain("`orchestrator migrate` records this release's format");
     } else if format.oldest < Format::CURRENT {
-        printer.complain(
-            "once all older processes are replaced, `orchestrator migrate --finalize` turns on the new features",
-        );
+        printer.complain("once all older processes are replaced, `orchestrator migrate --finalize` shuts them out");
     }
     Ok(())
 }

@@ -75,7 +75,7 @@ fn processes_that_are_no_longer_admitted_finish_their_jobs_and_exit_with_7() {
         let fixture = Fixture::on(provider);
         fixture.shell("echo $ACTA_ITEM_ID >> started; until [ -e go ]; do sleep 0.05; done; echo done", "");
         for queue in ["jobs/work", "jobs/work", "transactions/t", "transactions/t"] {
-            fixture.ok(&format!("buildout add --queue {queue} --name work --payload {{}}"));
+            fixture.ok(&format!("buildout add --queue {queue} --job-name work --payload {{}}"));
         }
         fixture.write("idle.json", r#"{"name": "idle", "command": ["true"]}"#);
         let shop = rusqlite::Connection::open(fixture.path().join("shop.db")).unwrap();
@@ -176,26 +176,14 @@ fn a_file_ledger_whose_shape_has_changed_asks_for_a_newer_release() {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL"]
-fn job_controls_and_workflows_wait_until_older_releases_are_shut_out() {
-    for fixture in PROVIDERS.map(Fixture::on) {
-        let after = format!("buildout add --queue q --after {}", fixture.put("q", "1"));
-        set_format(&fixture, NOW, 4);
-        let lines = [
-            after.as_str(),
-            "queues set --queue q --timeout 1m",
-            "queues set --queue q --on-lane-failure hold",
-            "queues set --queue q --fair-by /tenant",
-            "buildout add --queue q --timeout 1m",
-            "buildout add --queue q --key k --unique --on-duplicate replace",
-        ];
-        for line in lines {
-            let refused = fixture.run(&line.split(' ').collect::<Vec<_>>());
-            assert!(refused.code == Some(5) && refused.err.contains("migrate --finalize"), "{line}: {refused:?}");
-        }
-        fixture.ok("migrate --finalize");
-        for line in lines {
-            fixture.ok(line);
-        }
+fn a_ledger_that_admits_the_release_before_last_is_refused_until_it_is_migrated() {
+    for fixture in ["sqlite", "file"].map(Fixture::on) {
+        fixture.put("q", "1");
+        set_format(&fixture, 19, 16);
+        let refused = fixture.run(&["buildout", "add", "--queue", "q"]);
+        assert!(refused.code != Some(0) && refused.err.contains("orchestrator migrate"), "{refused:?}");
+        fixture.ok("migrate");
+        assert_eq!(block_on(fixture.store().format()), Ok(Format::RELEASE));
+        assert_eq!(fixture.jobs().len(), 1);
     }
 }

@@ -8,7 +8,7 @@ pub(crate) fn document() -> Vec<u8> {
 }
 
 fn add(fixture: &Fixture, flags: &str) -> String {
-    fixture.ok(format!("buildout add --queue work --name work {flags}").trim_end()).trim().into()
+    fixture.ok(format!("buildout add --queue work --job-name work {flags}").trim_end()).trim().into()
 }
 
 fn work(fixture: &Fixture) -> Ended {

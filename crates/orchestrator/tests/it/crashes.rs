@@ -18,7 +18,7 @@ fn a_process_group_dies_with_its_worker_and_with_a_failed_attempt() {
     fixture.shell("sleep 200 & echo $! >pid; kill -9 $$", "");
     assert!(fixture.run(&["run", "job.json"]).code == Some(1) && child_is_gone(&fixture));
     fixture.shell("sleep 200 & echo $! >pid; touch started; wait", "");
-    fixture.ok("buildout add --queue work --name work");
+    fixture.ok("buildout add --queue work --job-name work");
     let worker = Running(fixture.start(&WORKER));
     until("it runs", || fixture.path().join("started").exists());
     assert!(!child_is_gone(&fixture));
@@ -74,7 +74,7 @@ fn explain_gives_every_cause() {
         let fixture = Fixture::on(provider);
         fixture.shell("true", "");
         let first = fixture.ok("buildout add --queue work --lane a");
-        let second = fixture.ok("buildout add --queue work --lane a --name other --run-at 1h");
+        let second = fixture.ok("buildout add --queue work --lane a --job-name other --run-at 1h");
         let _worker = Running(fixture.start(&WORKER));
         assert!(fixture.ok(&format!("jobs explain {}", first.trim())).contains("it has no job name"));
         fixture.ok("queues pause --queue work");

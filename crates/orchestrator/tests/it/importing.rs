@@ -26,7 +26,7 @@ fn ordinary_files_give_their_items() {
             1,
             r#""runAt":"2031-03-04T09:00:00.000Z","expiresAt":"2031-03-09T00:00:00.000Z","key":"INV-1""#,
         ),
-        ("name-column.csv --name greet --keep name", 2, r#"{"name":"Miller","city":"Leeds"}"#),
+        ("name-column.csv --job-name greet --keep name", 2, r#"{"name":"Miller","city":"Leeds"}"#),
         ("empty-rows.csv", 1, r#"{"amount":"10.50"}"#),
         ("empty-columns.csv", 1, r#"{"amount":"10.50"}"#),
         ("decimal-comma.csv", 2, r#"{"amount":"10,50"}"#),
@@ -56,7 +56,7 @@ fn ambiguous_and_damaged_files_name_the_line_and_the_fix() {
     let fixture = Fixture::new();
     for (arguments, line, fix) in [
         ("unclosed-quote.csv", 2, "never closed"),
-        ("name-column.csv --name greet", 1, "--keep name"),
+        ("name-column.csv --job-name greet", 1, "--keep name"),
         ("crlf-line-number.csv", 3, "whole number"),
         ("priority-column.csv", 2, "--keep priority"),
         ("payload-column.csv", 2, "--keep payload"),

@@ -21,7 +21,7 @@ pub struct PendingWait {
 }
 
 /// The outcome that wakes a job when the first of these waits ends.
-pub fn suspension(waits: &[PendingWait], now: Timestamp, can_wait_for_any: bool) -> Outcome {
+pub fn suspension(waits: &[PendingWait], now: Timestamp) -> Outcome {
     let earliest = waits.iter().filter_map(|wait| wait.until).min();
     let (children, signals): (Vec<_>, Vec<_>) = waits
         .iter()
@@ -40,7 +40,7 @@ pub fn suspension(waits: &[PendingWait], now: Timestamp, can_wait_for_any: bool)
     let signal = match signals.first() {
         None if children.is_empty() => return Outcome::Snooze(earliest.unwrap_or(now)),
         None => CHILDREN_SIGNAL,
-        Some((first, _)) if is_enough(first) || !can_wait_for_any => first.as_str(),
+        Some((first, _)) if is_enough(first) => first.as_str(),
         Some(_) if children.is_empty() => ANY_SIGNAL,
         Some(_) => ANY_SIGNAL_OR_CHILDREN,
     };

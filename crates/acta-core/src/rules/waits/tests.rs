@@ -140,14 +140,12 @@ fn a_short_delay_between_tries_passes_in_place_and_a_long_one_suspends_the_job()
 }
 
 #[test]
-fn a_ledger_that_cannot_wait_for_any_signal_gets_the_first_with_the_earliest_deadline() {
+fn waits_for_several_signals_become_one_for_any_with_the_earliest_deadline() {
     let at = |ms: Option<i64>| ms.map(Timestamp::from_millis);
     let wait = |signal: Option<&str>, until| PendingWait { signal: signal.map(Name::trusted), until: at(until) };
     let waits = [wait(None, Some(1)), wait(Some("a"), Some(9)), wait(Some("b"), None)];
-    for (can_wait_for_any, signal) in [(true, "acta.signals"), (false, "a")] {
-        let expected = Outcome::Wait { until: at(Some(1)), signal: Some(Name::trusted(signal)) };
-        assert_eq!(suspension(&waits, Timestamp::from_millis(0), can_wait_for_any), expected);
-    }
+    let expected = Outcome::Wait { until: at(Some(1)), signal: Some(Name::trusted("acta.signals")) };
+    assert_eq!(suspension(&waits, Timestamp::from_millis(0)), expected);
 }
 
 #[test]

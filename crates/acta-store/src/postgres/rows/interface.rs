@@ -12,8 +12,7 @@ use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
 use acta_core::stats::{Flow, Minute, Registered};
 use acta_core::store::{Record, RecordKind};
 use acta_core::{
-    Definition, Detail, Format, Identity, Job, JobId, JobState, Json, Label, Name, Namespace, QueueConfig, Result,
-    Timestamp,
+    Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, Namespace, QueueConfig, Result, Timestamp,
 };
 
 use super::cells::{Cells, millis};
@@ -78,16 +77,9 @@ impl Rows for PgRows<'_> {
     }
 
     fn policy(&mut self) -> Result<QueueConfig> {
-        match &self.settings {
-            Some((policy, _)) => self.session.decode_policy(policy),
+        match &self.policy {
+            Some(policy) => self.session.decode_policy(policy),
             None => self.db()?.policy(&self.queue.namespace),
-        }
-    }
-
-    fn format(&mut self) -> Result<Format> {
-        match self.settings {
-            Some((_, format)) => Ok(format),
-            None => codec::format(&self.db()?.one(statement!("format"), &[])?),
         }
     }
 

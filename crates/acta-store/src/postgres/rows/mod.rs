@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use acta_core::job::Tally;
 use acta_core::rows::{KeyRecord, Lane, Queue};
-use acta_core::{Format, Job, JobState, Label, Name, Result, Span, Timestamp, Traceparent};
+use acta_core::{Job, JobState, Label, Name, Result, Span, Timestamp, Traceparent};
 
 use super::codec::{self, get};
 use super::connection::Param;
@@ -29,8 +29,8 @@ pub(super) struct PgRows<'s> {
     pub(super) ns: NamespaceNumber,
     queue: Queue,
     now: Timestamp,
-    /// The queue's stored policy and the ledger's format, if they were read with the queue.
-    pub(super) settings: Option<(String, Format)>,
+    /// The queue's stored policy, if it was read with the queue.
+    pub(super) policy: Option<String>,
     pub(super) known: Prefetched,
     writes: RefCell<Writes>,
     /// The job names that were looked up last, with their numbers.
@@ -54,7 +54,7 @@ impl<'s> PgRows<'s> {
             ns,
             queue,
             now,
-            settings: None,
+            policy: None,
             known: Prefetched::default(),
             writes: RefCell::default(),
             numbers: None,

@@ -67,14 +67,6 @@
 \set TURN_INTERVAL        2000
 \set MARK_INTERVAL        10000
 \set REWIND_INTERVAL      600000
-\set CONTROLS_FORMAT      5
-\set WORKFLOWS_FORMAT     6
-\set ATTACHMENTS_FORMAT   7
-\set TRACES_FORMAT        9
-\set PARKING_FORMAT       10
-\set QUOTAS_FORMAT        11
-\set METADATA_FORMAT      11
-\set TIMED_KEYS_FORMAT    19
 \set MAX_METADATA         32
 \set MAX_METADATA_BYTES   4096
 \set MAX_COST             1000000
@@ -223,10 +215,6 @@
                            FROM (SELECT o.job, o.ns FROM acta.jobs o WHERE o.job = $1 AND o.id = $2 UNION ALL
                                  SELECT o.job, o.ns FROM acta.jobs o WHERE o.is_foreign AND o.id = $2) j)
                           l (path, job)
-
--- Whether a ready job has the time since which it is ready in `wait_until` (acta-core: Rules::note_ready), and a
--- released key its last job.
-\set KEEPS_TRACES         (SELECT g.oldest_format >= {TRACES_FORMAT} FROM acta.ledger g)
 
 -- What every move `m` does to its row `s`. Only an attempt has an outcome.
 \set APPLY_MOVE           state = m.to_state, generation = space.generation, lease_expires_at = NULL, limit_key = NULL,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use acta_core::internal::{failure_queue, feature_of_definition, join_config, sharing, successor_lanes};
+use acta_core::internal::{failure_queue, join_config, sharing, successor_lanes};
 use acta_core::job::LaneNumber;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Lane, Queue};
@@ -73,8 +73,6 @@ impl Snapshot {
         }
         snapshot.definition = definition.filter(|new| definitions.get(&new.name) != Some(new)).cloned();
         if let Some(definition) = &snapshot.definition {
-            feature_of_definition(definition)
-                .map_or(Ok(()), |(name, since)| snapshot.common.format.require(name, since))?;
             definitions.insert(definition.name.clone(), definition.clone());
         }
         for job in &jobs {

@@ -188,10 +188,6 @@ impl Rows for SqlRows<'_, '_> {
         records::put(self.session.db, &record)
     }
 
-    fn format(&mut self) -> Result<acta_core::Format> {
-        self.session.memory.format.map_or_else(|| crate::sqlite::migrate::format(self.session.db), Ok)
-    }
-
     fn links(&mut self) -> Option<&mut dyn acta_core::internal::links::Links> {
         Some(self)
     }

@@ -138,7 +138,7 @@ pub(super) async fn of_dependents(ledger: &Ledger, queues: &[QueueSummary]) -> R
 }
 
 pub(super) async fn of_imports(ledger: &Ledger, queues: &[QueueSummary]) -> Result<Vec<Alert>> {
-    let all = ledger.unless_unknown_call(ledger.perform().open_conflicts().await)?;
+    let all = ledger.perform().open_conflicts().await?;
     let alert = |queue: &QueueSummary| {
         let own: Vec<_> = all.iter().filter(|open| open.queue == queue.namespace).collect();
         let (oldest, later) = own.split_first()?;

@@ -54,7 +54,7 @@ impl Ledger {
     /// See [`CallerOps::report_deaths`].
     #[doc(hidden)]
     pub async fn report_deaths(&self, dead: Vec<HolderId>) -> Result<usize> {
-        self.unless_unknown_call(self.perform().report_deaths(dead).await)
+        self.perform().report_deaths(dead).await
     }
 }
 

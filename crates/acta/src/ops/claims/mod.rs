@@ -57,9 +57,9 @@ pub struct ClaimRequest {
     pub explain: bool,
     /// While the robot holds jobs from an earlier claim under this key, it gets those again instead of others.
     pub idempotency_key: Option<Label>,
-    /// With `names`: also the jobs that have no name. It is never false, so that servers of 0.2.0 see no new field.
+    /// With `names`: also the jobs that have no name.
     pub(crate) takes_unnamed: Option<bool>,
-    /// Never false, so that older servers see no new field.
+    /// See [`ClaimOptions::reports_timeouts`].
     pub(crate) reports_timeouts: Option<bool>,
     /// The worker that claims, if it is one of Acta's.
     #[doc(hidden)]
@@ -181,7 +181,7 @@ impl Claims {
         let receipt = request.idempotency_key.as_ref().map(|key| self.receipt_key(&claim.robot, key));
         let mut options = ClaimOptions::new(receipt.clone(), request.reports_timeouts == Some(true));
         options.next_outlook.clone_from(&request.next_outlook);
-        let options = ledger.identify(options, request.holder).await?;
+        let options = ledger.identify(options, request.holder);
         if let Some(key) = receipt {
             return ledger.note_call(self.exchange_once(wave, &claim, options, &key).await);
         }

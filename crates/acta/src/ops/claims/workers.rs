@@ -85,14 +85,13 @@ impl CheckedNames {
 pub(crate) struct Troubles {
     pub(crate) gates: BTreeMap<String, Gate>,
     pub(crate) stuck: BTreeMap<String, u32>,
-    /// An older server sends none.
-    pub(crate) dead: Option<Vec<String>>,
+    pub(crate) dead: Vec<String>,
 }
 
 impl Troubles {
     /// Reads the gates and stuck handlers of one queue, or of all queues.
     pub(crate) async fn read(ledger: &Ledger, only: Option<&Namespace>) -> Result<Self> {
-        ledger.unless_unknown_call(ledger.perform().troubles(only.cloned()).await)
+        ledger.perform().troubles(only.cloned()).await
     }
 }
 
@@ -112,7 +111,7 @@ impl WorkerNames {
 
     pub(crate) fn attach(&self, queue: &Namespace, workers: Vec<WorkerView>, troubles: &Troubles) -> Vec<WorkerStatus> {
         let status = |mut view: WorkerView| {
-            view.lost |= troubles.dead.iter().flatten().any(|id| id == view.worker.card.id.as_str());
+            view.lost |= troubles.dead.iter().any(|id| id == view.worker.card.id.as_str());
             let key = key(queue, view.worker.card.id.as_str());
             WorkerStatus { names: self.0.get(&key).cloned(), stuck: troubles.stuck.get(&key).copied(), view }
         };
@@ -224,12 +223,10 @@ impl CallerOps<'_> {
         Ok(Troubles {
             gates: gates.filter(|record| is_shown(&record.key)).map(shown).collect(),
             stuck: stuck.filter(|record| is_shown(&record.key)).map(|record| (record.key, record.value)).collect(),
-            dead: Some(
-                if_supported(DEATHS.first(&self.ledger, "", BATCH).await)?
-                    .into_iter()
-                    .map(|record| record.key)
-                    .collect(),
-            ),
+            dead: if_supported(DEATHS.first(&self.ledger, "", BATCH).await)?
+                .into_iter()
+                .map(|record| record.key)
+                .collect(),
         })
     }
 

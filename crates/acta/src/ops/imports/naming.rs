@@ -38,8 +38,7 @@ impl Queue {
     /// had another name before, imports no longer count that one.
     #[doc(hidden)]
     pub async fn note_jobdef_file(&self, name: &Name, file: &str) -> Result<()> {
-        let noted = self.ledger.perform().note_jobdef_file(self.namespace.clone(), name.clone(), sha256(file)).await;
-        self.ledger.unless_unknown_call(noted)
+        self.ledger.perform().note_jobdef_file(self.namespace.clone(), name.clone(), sha256(file)).await
     }
 
     /// The names that the queue's workers run, or have run lately.
@@ -73,8 +72,7 @@ impl Queue {
     /// default or its only jobdef.
     #[doc(hidden)]
     pub async fn has_unnamed_rows(&self, name: &Name) -> Result<bool> {
-        self.ledger
-            .unless_unknown_call(self.ledger.perform().has_unnamed_rows(self.namespace.clone(), name.clone()).await)
+        self.ledger.perform().has_unnamed_rows(self.namespace.clone(), name.clone()).await
     }
 }
 

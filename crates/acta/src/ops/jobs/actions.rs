@@ -8,8 +8,6 @@ use crate::access::grants::{Right, Scope};
 use crate::internal::text::CountExt;
 use crate::ops::{Author, BATCH, CallerOps, JobPage, JobView, Jobs};
 
-/// The first format that can mark a job as handled. Releases of earlier formats would restart such a job.
-const HANDLED_SINCE: u32 = 4;
 /// How many ids an entry of the audit log lists.
 const AUDITED_IDS: usize = 5;
 
@@ -458,9 +456,6 @@ impl CallerOps<'_> {
                 return Ok(results);
             }
         };
-        if amendment == Amendment::Handle {
-            self.ledger.store().format().await?.require("marking a failure as handled", HANDLED_SINCE)?;
-        }
         let jobs = self.ledger.jobs();
         if let Some(payload) = amendment.payload() {
             self.ledger.policy(&queue).await?.1.map_or(Ok(()), |schema| schema.check(payload))?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use acta_core::history::{Entry, EventKind};
-use acta_core::internal::life::{EntryTimes, Life, LifeParts, TimedStep, untimed};
+use acta_core::internal::life::{EntryTimes, Life, LifeParts, TimedStep};
 use acta_core::internal::steps::{CallId, StepName};
 use acta_core::{JobId, Label, Result, Timestamp};
 
@@ -13,13 +13,7 @@ use crate::ops::{HistoryEntry, Jobs};
 impl Jobs {
     /// A job's history and steps, with their times.
     pub async fn life(&self, id: &JobId, parts: LifeParts) -> Result<Life> {
-        let mut life = match self.ledger.store().life(id.clone(), parts).await {
-            // An older server does not know the call.
-            Err(error) if error.is_invalid() && self.ledger.is_remote() => {
-                untimed(&**self.ledger.store(), id.clone(), parts).await?
-            }
-            life => life?,
-        };
+        let mut life = self.ledger.store().life(id.clone(), parts).await?;
         if parts != LifeParts::Outline {
             for TimedStep { name, value, .. } in &mut life.steps {
                 *value = self.ledger.encryption().decrypt_step(name, value)?;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta_core::internal::{failure_queue, feature_of_config, feature_of_definition, if_supported};
+use acta_core::internal::{failure_queue, if_supported};
 use acta_core::limit::Limit;
 use acta_core::store::{Define, JobQuery, QueueFilter};
 use acta_core::{Definition, Error, JobState, Namespace, QueueConfig, Result, State};
@@ -70,10 +70,7 @@ impl Queue {
         if (&before.limits, &before.schema) == (&after.limits, &after.schema) {
             return Ok(Vec::new());
         }
-        let answer = self.ledger.perform().review(self.namespace.clone(), before.clone().into(), after.clone().into());
-        // A server that does not know this call would change a shared limit in only one of its queues.
-        let is_shared = changed_limits(before, after).any(|limit| !limit.shared_with.is_empty());
-        if is_shared { answer.await } else { self.ledger.unless_unknown_call(answer.await) }
+        self.ledger.perform().review(self.namespace.clone(), before.clone().into(), after.clone().into()).await
     }
 
     /// Registers a definition for one of this queue's workers. With a token that is bound to queues, the definition
@@ -182,7 +179,6 @@ impl CallerOps<'_> {
             return Box::pin(self.queue(Right::Consume, queue)?.register_here(definition)).await;
         }
         self.rights.require(Right::Consume, Scope::AllQueues)?;
-        self.ledger.require(feature_of_definition(&definition)).await?;
         if let Some(queue) = queue {
             self.ledger.queue_at(&queue).note_jobdef(&definition.name).await?;
         }
@@ -287,7 +283,6 @@ impl CallerOps<'_> {
         let ConfigChange { before, after, .. } = change.clone();
         after.check()?;
         self.check_other_queues(&queue, &before, &after).await?;
-        self.ledger.require(feature_of_config(&after)).await?;
         let has_new_schema = after.schema.is_some() && after.schema != before.schema;
         if let Some(document) = after.schema.as_ref().filter(|_| has_new_schema) {
             queue.check_new_schema(document).await?;

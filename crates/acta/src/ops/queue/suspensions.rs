@@ -2,7 +2,7 @@
 
 use acta_core::explain::{Pause, Suspension};
 use acta_core::internal::gate::Gate;
-use acta_core::internal::{PAUSED_ROBOTS, check_size, if_supported, is_named, robot_of};
+use acta_core::internal::{check_size, if_supported, is_named, robot_of};
 use acta_core::store::{Hold, RecordKind};
 use acta_core::{Label, Namespace, Result, Timestamp};
 
@@ -58,7 +58,6 @@ impl CallerOps<'_> {
         let queue = self.queue(Right::Operate, &namespace)?;
         let Author { actor, reason } = self.ledger.author().clone();
         Hold { namespace, lane: None, paused, actor: None, reason: reason.clone() }.check()?;
-        self.ledger.require(paused.then_some(PAUSED_ROBOTS)).await?;
         let pause = Pause { since: self.ledger.clock().now(), actor, reason };
         queue
             .change_gate(|gate| {

@@ -3,7 +3,7 @@
 use acta_core::internal::check_size;
 use acta_core::stats::Presence;
 use acta_core::store::{Claimant, Heartbeats, Report, Settlement, Wave};
-use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result};
+use acta_core::{Error, JobId, Label, Namespace, Result};
 
 use super::calls::{Call, MAX_LANES, Request, WATCH, answer, frame};
 use crate::Ledger;
@@ -71,34 +71,6 @@ impl Host {
     }
 }
 
-/// Keeps the settings that the clients of 0.2.0 do not know, and so leave out.
-fn keep_newer_settings(before: &mut QueueConfig, after: &mut QueueConfig, current: QueueConfig) {
-    fn keep<T: Clone>(before: &mut Option<T>, after: &mut Option<T>, current: Option<T>) {
-        if before.is_none() && after.is_none() {
-            (*before, *after) = (current.clone(), current);
-        }
-    }
-    keep(&mut before.breaker, &mut after.breaker, current.breaker);
-    keep(&mut before.alert_run_time, &mut after.alert_run_time, current.alert_run_time);
-    keep(&mut before.alert_wait_time, &mut after.alert_wait_time, current.alert_wait_time);
-    keep(&mut before.alert_silence, &mut after.alert_silence, current.alert_silence);
-    keep(&mut before.alert_failure_percent, &mut after.alert_failure_percent, current.alert_failure_percent);
-    keep(&mut before.max_backlog, &mut after.max_backlog, current.max_backlog);
-    keep(&mut before.schema, &mut after.schema, current.schema);
-    if before.on_failure.is_empty() && after.on_failure.is_empty() {
-        (before.on_failure, after.on_failure) = (current.on_failure.clone(), current.on_failure);
-    }
-    // Those clients also leave out the windows of limits, and the queues that share a limit.
-    for limit in current.limits {
-        let is_named = |sent: &&mut crate::Limit| sent.name == limit.name;
-        let Some(old) = before.limits.iter_mut().find(is_named) else { continue };
-        if let Some(new) = after.limits.iter_mut().find(is_named).filter(|new| **new == *old) {
-            (*old, *new) = (limit.clone(), limit);
-        }
-    }
-    (before.jobdefs, after.jobdefs) = (current.jobdefs.clone(), current.jobdefs);
-}
-
 impl CallerOps<'_> {
     /// Binds the claimants of jobs in `queue` to the token. Binding may read the jobs, so the right is checked first.
     async fn bind_claimants(&self, queue: &Namespace, claims: Vec<(&JobId, &mut Claimant)>) -> Result<()> {
@@ -109,7 +81,7 @@ impl CallerOps<'_> {
         Ok(())
     }
 
-    /// Ties the names in a call to the token, bounds its lists, and fills in what the clients of 0.2.0 leave out.
+    /// Ties the names in a call to the token, and bounds its lists.
     async fn bind(&self, mut call: Call) -> Result<Call> {
         fn claims(settlements: &mut [Settlement]) -> Vec<(&JobId, &mut Claimant)> {
             settlements.iter_mut().map(|Settlement { id, claimant, .. }| (&*id, claimant)).collect()
@@ -144,9 +116,6 @@ impl CallerOps<'_> {
             }
             Call::Add { key: (key, _), .. } => *key = format!("{} {key}", self.rights.name()),
             Call::Operate { ids, .. } => check_size("number of jobs", ids.len(), BATCH)?,
-            Call::Configure { queue, before, after } => {
-                keep_newer_settings(before, after, self.queue(Right::Operate, queue)?.config().await?);
-            }
             Call::Lanes { filter } => filter.limit = filter.limit.min(MAX_LANES),
             _ => {}
         }

@@ -27,11 +27,6 @@ impl Performer<'_> {
     pub(crate) async fn add(self, queue: Namespace, request: AddRequest) -> Result<AddOutcome> {
         let Some(remote) = self.remote else { return self.ops().add(&queue, request).await };
         let AddRequest { jobs, key_and_digest, origins, steps, file, .. } = request;
-        // A server of 0.2.0 would store an unreadable cell as text. Such a server refuses to return a schema, so asking
-        // for one stops the add.
-        if file.iter().flat_map(|file| &file.rows).flat_map(|row| &row.cells).any(|cell| cell.fault.is_some()) {
-            self.schema(queue.clone()).await?;
-        }
         let has_keys = jobs.iter().any(|job| job.key.is_some() || job.dedup.is_some());
         let is_new = key_and_digest.is_none() && origins.is_none();
         let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;

@@ -1,15 +1,11 @@
-//! Tests with recorded messages between a robot and a server of each release. A response follows each request.
+//! Tests with recorded messages between a robot and a released server. A response follows each request.
 
 use serde_json::Value;
 
 use super::calls::Request;
 
-fn exchanges() -> impl Iterator<Item = (String, String)> {
-    ["1e9f768", "b9f4055", "3b227ad"].into_iter().flat_map(exchanges_of)
-}
-
-fn exchanges_of(release: &str) -> Vec<(String, String)> {
-    let path = format!("{}/../../tests/releases/{release}/remote.jsonl", env!("CARGO_MANIFEST_DIR"));
+fn exchanges() -> Vec<(String, String)> {
+    let path = format!("{}/../../tests/releases/3b227ad/remote.jsonl", env!("CARGO_MANIFEST_DIR"));
     let lines: Vec<_> = std::fs::read_to_string(path).unwrap().lines().map(String::from).collect();
     assert!(lines.len() > 100);
     lines.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()

@@ -1,13 +1,13 @@
 //! The server's side of uploads. It checks the claim and the digest that a client gives.
 
 use acta_core::internal::hex;
-use acta_core::store::{Claimant, FileStep, JobQuery};
-use acta_core::{Attachment, AttachmentId, Error, JobId, Namespace, Result, State};
+use acta_core::store::{Claimant, FileStep};
+use acta_core::{Attachment, AttachmentId, Error, JobId, Namespace, Result};
 use sha2::{Digest, Sha256};
 
 use super::calls::UploadStep;
 use crate::access::grants::{Right, Scope};
-use crate::ops::{BATCH, CallerOps};
+use crate::ops::CallerOps;
 
 impl CallerOps<'_> {
     pub(super) async fn write_file(
@@ -49,30 +49,13 @@ impl CallerOps<'_> {
         Ok(written)
     }
 
-    /// Robots of 0.2.0 do not name their claim, so it is enough that the token holds any job of the queue, or has
-    /// finished one of the newest jobs.
+    /// A token that may not add jobs may upload only for a job that it has claimed in this queue.
     async fn require_claim(&self, queue: &Namespace, claim: Option<(JobId, Claimant)>) -> Result<()> {
-        if let Some((id, claimant)) = claim {
-            let found = self.ledger.jobs().outline(&id).await?;
-            if found.namespace == *queue {
-                return self
-                    .ledger
-                    .queue_at(queue)
-                    .claims()
-                    .check_claim(&id, &self.claimant(&id, claimant).await?)
-                    .await;
-            }
-        }
-        let newest = JobQuery::new().queue(queue).without_payloads().limit(BATCH);
-        for state in [State::Running, State::Claimed, State::Succeeded, State::Failed] {
-            let mut query = Some(newest.clone().state(state));
-            while let Some(next) = query {
-                let page = self.ledger.jobs().list(next.clone()).await?;
-                if page.jobs.iter().any(|job| self.rights.has_claimed(job)) {
-                    return Ok(());
-                }
-                query = page.next.filter(|_| state.is_held()).map(|row| next.after(Some(row)));
-            }
+        if let Some((id, claimant)) = claim
+            && self.ledger.jobs().outline(&id).await?.namespace == *queue
+        {
+            let claimant = self.claimant(&id, claimant).await?;
+            return self.ledger.queue_at(queue).claims().check_claim(&id, &claimant).await;
         }
         self.rights.require(Right::Add, Scope::Queue(queue))
     }

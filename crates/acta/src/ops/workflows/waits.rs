@@ -6,7 +6,7 @@ use acta_core::internal::life::LifeParts;
 use acta_core::internal::steps::StepName;
 use acta_core::internal::{
     Excerpt, KnownWait, SavedSteps, WaitAnswer, WaitQuestion, has_parallel_signal_waits, if_supported, known_waits,
-    replay_warning, waits,
+    replay_warning,
 };
 use acta_core::rules::files::check_claim;
 use acta_core::store::{Amendment, Amendments, Claimant, JobUpdate};
@@ -16,11 +16,6 @@ use crate::ops::{JobView, Jobs};
 
 #[doc(hidden)]
 impl Jobs {
-    /// Whether a job can wait for any signal, and not only for one of a given name.
-    pub async fn can_wait_for_any(&self) -> Result<bool> {
-        if_supported(self.ledger.store().format().await.map(waits::can_wait_for_any))
-    }
-
     /// Checks the claim of a client's handler, and answers its question.
     pub async fn resolve_wait(
         &self,

@@ -73,7 +73,7 @@ fn a_process_is_killed_by_the_timeout_of_its_queue() {
             r#"{"name": "work", "queue": "t", "command": ["sh", "-c", "trap '' TERM; sleep 600"]}"#,
         );
         fixture.ok("queues set --transactions t --timeout 2s --max-attempts 1");
-        let id = fixture.ok("buildout add --transactions t --name work");
+        let id = fixture.ok("buildout add --transactions t --job-name work");
         let ended = fixture.run(&command.split(' ').collect::<Vec<_>>());
         let job = fixture.json(&format!("jobs show {}", id.trim())).remove(0);
         assert_eq!(

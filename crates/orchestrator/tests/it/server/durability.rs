@@ -94,7 +94,7 @@ fn after_a_crash_at_any_write_of_a_spawn_every_child_belongs_to_its_parent() {
     for write in 1.. {
         let fixture = Fixture::on("file");
         fixture.shell(r#"echo '{"queue": "plain/rows", "payload": 1}' > "$ACTA_SPAWN_FILE""#, r#", "queue": "jobs/q""#);
-        let parent = fixture.ok("buildout add --queue jobs/q --name work").trim().to_owned();
+        let parent = fixture.ok("buildout add --queue jobs/q --job-name work").trim().to_owned();
         let mut worker =
             fixture.command(&["worker", "--queue", "jobs/q", "--jobdefs", "job.json", "--robots", "1", "--once"]);
         let ended = ended(worker.env("ACTA_FAILPOINT", format!("rename:{write}")).output().unwrap());

@@ -174,7 +174,7 @@ fn a_worker_that_runs_imported_rows_leaves_other_items_without_a_name() {
         let states = || fixture.jobs().iter().map(|found| found.job.standing.state.word()).collect::<Vec<_>>();
         until("the row has run", || states() == ["succeeded"]);
         fixture.ok("buildout add --transactions t --payload 1");
-        fixture.ok("buildout add --transactions t --payload 2 --name work");
+        fixture.ok("buildout add --transactions t --payload 2 --job-name work");
         until("the named item has run", || states()[2] == "succeeded");
         assert_eq!((states()[1], fixture.jobs()[1].job.standing.attempts), ("ready", 0), "{provider}");
     }

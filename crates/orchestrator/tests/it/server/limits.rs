@@ -72,7 +72,7 @@ fn killed_workers_neither_exceed_a_limit_nor_leak_a_slot() {
         fixture.shell("sleep 0.05", r#", "queue": "q", "lease": "1s""#);
         let rows: Vec<_> = (0..scaled(45, 600)).map(|n| format!("t{}", n % 3)).collect();
         fixture.write("rows.csv", &format!("tenant\n{}", rows.join("\n")));
-        fixture.ok("buildout add --queue q --name work --from rows.csv");
+        fixture.ok("buildout add --queue q --job-name work --from rows.csv");
         fixture.ok("queues set --queue q --max-lost-leases 100");
         fixture.ok("limits set all --queue q --concurrency 5");
         fixture.ok("limits set each --queue q --by /tenant --concurrency 2");
@@ -105,7 +105,7 @@ fn killed_workers_neither_exceed_a_limit_nor_leak_a_slot() {
             done == rows.len()
         });
         drop(workers);
-        fixture.ok("buildout add --queue q --name work --from rows.csv");
+        fixture.ok("buildout add --queue q --job-name work --from rows.csv");
         assert_eq!(fixture.json("buildout claim --queue q --robot r --count 9").len(), 5);
     }
 }

@@ -81,7 +81,7 @@ fn both_interfaces_write_the_same_audit_log() {
             ("lanes pause north", "POST Q/lanes/north/pause", "{}"),
             ("lanes resume north", "POST Q/lanes/north/resume", "{}"),
             ("limits set all --concurrency 1", "PUT Q/limits/all", r#"{"concurrency": 1}"#),
-            ("limits remove all", "DELETE Q/limits/all", ""),
+            ("limits delete all", "DELETE Q/limits/all", ""),
         ];
         for (command, ..) in operations {
             fixture.ok(&format!("{command} --queue transactions/t --reason maintenance"));

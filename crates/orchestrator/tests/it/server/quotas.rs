@@ -23,7 +23,7 @@ fn a_shared_limit_is_changed_in_all_its_queues() {
         limits(),
         json!([["a", ["3/1s"], ["b", "c"]], ["b", ["3/1s"], ["a", "c"]], ["c", ["3/1s"], ["a", "b"]]])
     );
-    fixture.ok("limits remove api --queue plain/b");
+    fixture.ok("limits delete api --queue plain/b");
     assert_eq!(limits(), json!([["a", ["3/1s"], ["c"]], ["c", ["3/1s"], ["a"]]]));
 
     let (own, server) =

@@ -101,7 +101,7 @@ fn a_robot_with_a_least_token_processes_a_document_over_tls_through_a_server_kil
     until("the robot waits for its server", || robot.folder.read("log").contains("waiting for the server"));
     let server = serve();
     assert!(clerk.expect(7, "queues list").contains("--ca-file"));
-    let id = clerk.expect(0, "buildout add --ca-file ca.pem --queue transactions/t --name work --attach in.pdf");
+    let id = clerk.expect(0, "buildout add --ca-file ca.pem --queue transactions/t --job-name work --attach in.pdf");
     until("the program runs", || robot.folder.path().join("started").exists());
     drop(server);
     robot.folder.write("go", "");
@@ -210,7 +210,7 @@ fn each_right_opens_only_its_commands_and_shows_no_payload() {
 #[test]
 fn a_token_acts_only_for_itself_and_its_revocation_stops_its_worker() {
     let office = Fixture::new();
-    let id = office.ok("buildout add --queue work --name work").trim().to_owned();
+    let id = office.ok("buildout add --queue work --job-name work").trim().to_owned();
     let server = Served::start(&office, &[]);
     let [one, two] =
         ["one", "two"].map(|name| Desktop::new(&office, &server.url, &format!("{name} --grant consume=jobs/work")));
@@ -253,7 +253,7 @@ fn behind_a_proxy_that_loses_answers_nothing_happens_twice() {
     runtime.spawn(async { axum::serve(listener, router).await });
     desktop.folder.write("in.txt", "x");
     let ids = [(); 3].map(|()| {
-        let added = desktop.expect(0, "buildout add --queue work --name work --attach in.txt --json");
+        let added = desktop.expect(0, "buildout add --queue work --job-name work --attach in.txt --json");
         let added: serde_json::Value = serde_json::from_str(&added).unwrap();
         assert_eq!(added["created"], true);
         added["id"].as_str().unwrap().to_owned()
@@ -276,7 +276,7 @@ fn results_that_pile_up_during_a_restart_may_exceed_one_request() {
     let (office, address) = (Fixture::new(), format!("127.0.0.1:{}", free_port()));
     let serve = || Served::spawn(&mut office.command(&["serve", "--listen", &address]));
     office.write("items.jsonl", &"{}\n".repeat(JOBS));
-    office.ok("buildout add --queue work --name work --from items.jsonl");
+    office.ok("buildout add --queue work --job-name work --from items.jsonl");
     let (server, robot) = (serve(), Desktop::anonymous(&format!("http://{address}")));
     // Each backslash doubles on its way.
     robot.folder.write("result", &serde_json::to_string(&"\\".repeat(500_000)).unwrap());
@@ -300,7 +300,7 @@ fn a_robot_that_may_only_consume_gets_the_results_of_dependencies_and_children()
     let first = office.ok("buildout add --queue other --payload 1").trim().to_owned();
     office.ok("buildout claim --queue other --robot r");
     office.ok(&format!("buildout complete {first} --robot r --output 42"));
-    office.ok(&format!("buildout add --queue work --name work --payload 0 --after {first}"));
+    office.ok(&format!("buildout add --queue work --job-name work --payload 0 --after {first}"));
     let server = Served::start(&office, &[]);
     let robot = Desktop::new(&office, &server.url, "desk --grant consume=jobs/work --grant add=jobs/work");
     let script = r#"case $(cat)$ACTA_PHASE in

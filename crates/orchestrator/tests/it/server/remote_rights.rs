@@ -20,7 +20,7 @@ struct Office {
 
 impl Office {
     fn new(fixture: Fixture) -> Self {
-        let id = fixture.ok("buildout add --queue work --name work").trim().to_owned();
+        let id = fixture.ok("buildout add --queue work --job-name work").trim().to_owned();
         let server = Served::start(&fixture, &[]);
         let robot = Desktop::new(&fixture, &server.url, "desk --grant consume=jobs/work");
         Self { server, robot, id, fixture }
@@ -118,7 +118,7 @@ fn its_jobdef_applies_to_its_own_queue_where_that_has_no_setting() {
         robot.folder.shell("true", r#", "maxAttempts": 4, "lease": "77s""#);
         robot.expect(0, worker);
         let options = |queue: &str| {
-            fixture.ok(&format!("buildout add --queue {queue} --name work"));
+            fixture.ok(&format!("buildout add --queue {queue} --job-name work"));
             let id = fixture.json(&format!("buildout claim --queue {queue} --robot r"))[0]["id"].take();
             let job =
                 fixture.jobs().into_iter().find(|found| id == found.job.identity.id.as_str()).unwrap().job.standing;

@@ -18,7 +18,7 @@ fn a_job_gets_its_tick_and_its_schedule_can_be_removed() {
     let (id, tick) = ticks.lines().next().unwrap().split_once(' ').unwrap();
     assert_eq!(server.ok(&format!("GET /jobs/{id}"), "")["scheduledAt"], tick);
     assert_eq!(tick.parse::<acta_core::Timestamp>().unwrap().as_millis() % 1_000, 0);
-    fixture.ok("schedules remove work");
+    fixture.ok("schedules delete work");
     assert_eq!(server.ok("GET /audit", "")["items"][0]["action"], "remove schedule work");
     assert_eq!(server.send("POST /schedules/work/remove", &[], "").status, 404);
 }

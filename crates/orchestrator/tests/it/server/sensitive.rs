@@ -36,7 +36,7 @@ fn commands_with_the_key_store_no_plain_text() {
             .write("schema.json", r#"{"required": ["acta.encrypted"], "properties": {"amount": {"type": "number"}}}"#);
         fixture.ok("queues set --transactions t --schema schema.json");
         fixture.write("rows.csv", &format!("key,tenant,account,amount\nA,north,{MARKER},4.10\nB,south,{MARKER},1\n"));
-        let import = "buildout add --transactions t --from rows.csv --name work --unique";
+        let import = "buildout add --transactions t --from rows.csv --job-name work --unique";
         fixture.write("plain.json", r#"{"type": "object"}"#);
         fixture.ok("queues set --transactions checked --schema plain.json");
         assert!(run(&fixture, "buildout add --transactions checked").err.contains("schema cannot check it"));
@@ -59,7 +59,7 @@ fn commands_with_the_key_store_no_plain_text() {
         let found = |text: &str| fixture.json(&format!("jobs list --search {text}")).len();
         assert_eq!(found(MARKER), 2);
         fixture.shell("jq tojson > $ACTA_SPAWN_FILE", "");
-        fixture.ok(&format!("buildout add --queue work --name work --payload {MARKER:?}"));
+        fixture.ok(&format!("buildout add --queue work --job-name work --payload {MARKER:?}"));
         fixture.ok("worker --robots 1 --queue work --jobdefs job.json --once");
         fixture.write("orchestrator.toml", "");
         assert_eq!([found("north"), found("ACTA_SPAWN_FILE"), found(MARKER)], [1, 1, 0]);
@@ -75,7 +75,7 @@ fn a_process_without_the_key_neither_runs_an_encrypted_job_nor_imports_beside_it
     let fixture = Fixture::new();
     set_keys(&fixture);
     fixture.shell("cat > $ACTA_RESULT_FILE", r#", "queue": "transactions/t""#);
-    let id = fixture.ok(&format!("buildout add --transactions t --name work --payload {MARKER:?}"));
+    let id = fixture.ok(&format!("buildout add --transactions t --job-name work --payload {MARKER:?}"));
     fixture.write("orchestrator.toml", "[encryption]");
     assert!(run(&fixture, "buildout add --transactions t").err.contains("has no keys"));
     fixture.write("orchestrator.toml", "");
@@ -147,7 +147,7 @@ fn erasing_a_job_takes_its_log_its_files_and_its_on_failure_job() {
         fixture.shell("tee $ACTA_OUTPUT_DIR/copy >&2; exit 65", r#", "queue": "transactions/t""#);
         fixture.ok("queues set --transactions t --on-failure work");
         for (key, payload) in [("A", MARKER), ("B", "kept"), ("C", MARKER)] {
-            fixture.ok(&format!("buildout add --transactions t --name work --key {key} --payload {payload:?}"));
+            fixture.ok(&format!("buildout add --transactions t --job-name work --key {key} --payload {payload:?}"));
         }
         fixture.ok("worker --robots 1 --transactions t --jobdefs job.json --once");
         assert_eq!(run(&fixture, "jobs erase --key A").code, Some(2));

@@ -25,7 +25,7 @@ fn queues_that_join_at_once_share_one_slot_and_take_turns() {
         let _workers = queues.map(start);
         for queue in queues {
             fixture.write("rows.jsonl", &format!("{{\"payload\": \"{queue}\"}}\n").repeat(400));
-            fixture.ok(&format!("buildout add --queue {queue} --from rows.jsonl --name work"));
+            fixture.ok(&format!("buildout add --queue {queue} --from rows.jsonl --job-name work"));
         }
         let log = || fixture.read("log").replace(['"', '\n'], "");
         let turns = |queue: &str| log().split(|other| !queue.contains(other)).filter(|turn| !turn.is_empty()).count();

@@ -30,7 +30,7 @@ fn a_worker_defers_jobs_that_it_cannot_start() {
     fixture.shell("true", "");
     let server = Served::logged(&fixture, &["--jobdefs", "job.json"]);
     starve(&server);
-    fixture.ok("buildout add --queue work --name work --payload 1");
+    fixture.ok("buildout add --queue work --job-name work --payload 1");
     recover(&fixture, &server);
 }
 
@@ -39,7 +39,7 @@ fn a_result_is_read_after_the_shortage() {
     let fixture = Fixture::on("sqlite");
     fixture.shell(r#"echo >started; until [ -e go ]; do sleep 0.05; done; echo 7 >"$ACTA_RESULT_FILE""#, "");
     let server = Served::logged(&fixture, &["--jobdefs", "job.json"]);
-    fixture.ok("buildout add --queue work --name work --payload 1");
+    fixture.ok("buildout add --queue work --job-name work --payload 1");
     until("it runs", || fixture.read("started") == "\n");
     limit_resource(&server.process, "nofile=3");
     fixture.write("go", "");

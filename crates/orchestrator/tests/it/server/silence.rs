@@ -47,7 +47,7 @@ fn worker_goes_on(fixture: &Fixture, url: &str, flag: &str) {
     fixture.shell("echo >> done", "");
     let worker = format!("worker --queue work --jobdefs job.json --robots 1 {flag} URL");
     through_a_failover(fixture, url, &[&worker], |round| {
-        fixture.ok("buildout add --queue work --name work");
+        fixture.ok("buildout add --queue work --job-name work");
         until("the job succeeds", || fixture.json("jobs list --status succeeded").len() == round);
     });
 }

@@ -61,7 +61,7 @@ fn sigterm_ends_long_polls_and_lets_running_work_finish() {
     server.ok("GET /healthz", "");
     std::thread::scope(|scope| {
         let poll = scope.spawn(|| server.send("POST Q/claim", &[], r#"{"robot": "r", "wait": "60s"}"#));
-        fixture.ok("buildout add --queue work --name work");
+        fixture.ok("buildout add --queue work --job-name work");
         until("it runs", || fixture.path().join("started").exists());
         server.signal("-TERM");
         assert_eq!(poll.join().unwrap().status, 204);

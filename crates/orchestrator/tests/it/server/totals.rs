@@ -108,8 +108,8 @@ fn a_one_off_worker_says_what_it_leaves() {
     let fixture = Fixture::new();
     fixture.shell("true", r#", "queue": "t""#);
     fixture.ok("limits set slow --transactions t --rate 1/1h");
-    add(&fixture, 4, "--name work");
-    add(&fixture, 1, "--name other --run-at 1h");
+    add(&fixture, 4, "--job-name work");
+    add(&fixture, 1, "--job-name other --run-at 1h");
     let ended = fixture.run(&["worker", "--transactions", "t", "--jobdefs", "job.json", "--robots", "2", "--once"]);
     for expected in ["left 3 ready", "allows the next start at", "left 1 scheduled", "no jobdef other"] {
         assert!(ended.code == Some(0) && ended.err.contains(expected), "{expected}: {ended:?}");

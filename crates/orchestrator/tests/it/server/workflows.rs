@@ -141,7 +141,7 @@ fn a_bad_line_fails_the_attempt_with_its_number_and_spawns_nothing() {
         let fixture = Fixture::new();
         fixture.write("lines", &format!("{{\"payload\": 1}}\n{line}\n"));
         fixture.shell(r#"cp lines "$ACTA_SPAWN_FILE""#, r#", "queue": "jobs/q", "maxAttempts": 1"#);
-        fixture.ok("buildout add --queue jobs/q --name work");
+        fixture.ok("buildout add --queue jobs/q --job-name work");
         fixture.run(&WORKER);
         let [found] = &fixture.jobs()[..] else { panic!("{line} has spawned") };
         let failure = found.job.detail.exception.as_ref().unwrap();
@@ -153,7 +153,7 @@ fn a_bad_line_fails_the_attempt_with_its_number_and_spawns_nothing() {
 fn lines_are_spawned_by_queue_and_may_not_change_once_they_are() {
     let fixture = Fixture::new();
     fixture.shell(r#"cp lines "$ACTA_SPAWN_FILE""#, r#", "queue": "jobs/q", "maxAttempts": 1"#);
-    let parent = fixture.ok("buildout add --queue jobs/q --name work");
+    let parent = fixture.ok("buildout add --queue jobs/q --job-name work");
     let parent = parent.trim();
     let pairs = "{\"payload\": 1}\n{\"payload\": 2, \"queue\": \"plain/rows\"}\n".repeat(3);
     // Only the ledger refuses this line, after the others have been spawned.
@@ -178,7 +178,7 @@ fn a_crash_at_any_write_of_a_spawn_neither_loses_nor_repeats_a_child() {
         let fixture = Fixture::on("file");
         let script = r#"[ "$ACTA_PHASE" = 2 ] || echo '{"queue": "plain/rows", "payload": 1}' > "$ACTA_SPAWN_FILE""#;
         fixture.shell(script, r#", "queue": "jobs/q", "maxAttempts": 2"#);
-        let parent = fixture.ok("buildout add --queue jobs/q --name work");
+        let parent = fixture.ok("buildout add --queue jobs/q --job-name work");
         let parent = parent.trim();
         let ended = fixture.command(&WORKER).env("ACTA_FAILPOINT", format!("rename:{write}")).output().unwrap();
         if ended.status.success() {

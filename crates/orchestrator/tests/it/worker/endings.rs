@@ -182,7 +182,7 @@ fn a_worker_stops_although_nobody_reads_its_output() {
     // Each failure is a line of over 200 bytes, and a pipe holds 64 KiB.
     shop.define("fails", "printf %0200d 0 >&2; exit 1", "");
     shop.fixture.ok("queues set jobs/work --backoff none");
-    shop.fixture.ok("buildout add --queue work --name fails --max-attempts 250");
+    shop.fixture.ok("buildout add --queue work --job-name fails --max-attempts 250");
     let id = shop.fixture.jobs().remove(0).job.identity.id;
     let mut worker = shop.start(&[]);
     until("the job has failed", || shop.state(&id) == State::Failed);

@@ -9,7 +9,7 @@ fn one_robot_serves_three_queues() {
         let jobdef = serde_json::json!({ "name": queue, "command": ["sh", "-c", "printf $ACTA_QUEUE >> order"] });
         fixture.write(&format!("root/jobdefs/{queue}.json"), &jobdef.to_string());
         for _ in 0..2 {
-            fixture.ok(&format!("buildout add --queue {queue} --name {queue}"));
+            fixture.ok(&format!("buildout add --queue {queue} --job-name {queue}"));
         }
     }
     fixture.ok("worker --queue a --queue b=2 --queue c --robots 1 --once");
@@ -26,7 +26,7 @@ fn a_jobdef_of_the_failure_queue_handles_failures_and_leaves_the_definition_alon
         fixture.write(&format!("root/jobdefs/{queue}.json"), &jobdef.to_string());
     }
     for _ in 0..2 {
-        let id = fixture.ok("buildout add --queue pay --name charge");
+        let id = fixture.ok("buildout add --queue pay --job-name charge");
         fixture.ok("worker --queue pay --queue pay.on-failure --robots 1 --once");
         let seen: serde_json::Value = serde_json::from_str(&fixture.read("root/jobdefs/seen")).unwrap();
         assert!(seen["id"] == id.trim() && seen["attempts"] == 1, "{seen}");

@@ -10,8 +10,6 @@ BEGIN
     FOR wanted IN
         SELECT p.job, u.id FROM unnest(placed) p, jsonb_array_elements_text(p.attributes -> 'attachments') u (id)
     LOOP
-        PERFORM acta._refuse('unfinalized', acta._unfinalized('an attachment', g.oldest_format))
-        FROM acta.ledger g WHERE g.one AND g.oldest_format < {ATTACHMENTS_FORMAT};
         UPDATE acta.attachments a SET job = wanted.job, expires_at = NULL
         WHERE a.id = wanted.id AND a.queue = of_queue AND a.sha256 <> '' AND a.expires_at + 0 > now_ms
         RETURNING a.name, a.folded INTO taken;

@@ -27,7 +27,7 @@ LANGUAGE plpgsql AS $$
 BEGIN
     RAISE EXCEPTION USING
         ERRCODE = CASE code WHEN 'missing' THEN 'ACTA2' WHEN 'lost' THEN 'ACTA3' WHEN 'refused' THEN 'ACTA4'
-                            WHEN 'unfinalized' THEN 'ACTA4' WHEN 'closed' THEN 'ACTA5' WHEN 'isolation' THEN 'ACTA6'
+                            WHEN 'closed' THEN 'ACTA5' WHEN 'isolation' THEN 'ACTA6'
                             WHEN 'format' THEN 'ACTA7' WHEN 'full' THEN 'ACTA8' WHEN 'cancelled' THEN 'ACTA9'
                             ELSE 'ACTA1' END,
         MESSAGE = message,
@@ -35,13 +35,6 @@ BEGIN
                                                     'index', at_index))::text,
         HINT = coalesce(hint, '');
 END $$;
-
--- Why a feature is refused while the ledger admits an older format.
-CREATE OR REPLACE FUNCTION acta._unfinalized(feature text, oldest integer) RETURNS text
-LANGUAGE sql STABLE AS $$
-    SELECT format('%s cannot be used while the ledger admits format %s; replace the older processes, '
-                  'then run `orchestrator migrate --finalize`', feature, oldest)
-$$;
 
 -- Takes the ledger's write lock in shared mode until the transaction ends. A copy takes it exclusively, and watermarks
 -- advance according to who holds it. `own` means that the caller ends its transaction immediately.

@@ -36,7 +36,7 @@ BEGIN
         SET state = new_state, run_at = new.run_at, expires_at = new.expires_at, flags = s.flags & ~{FRESH},
             limit_key = NULL, generation = space.generation,
             wait_until = CASE WHEN new_state <> {READY} THEN NULL WHEN s.state = {READY} THEN s.wait_until
-                              WHEN {KEEPS_TRACES} THEN least(s.run_at, new.expires_at, now_ms) END,
+                              ELSE least(s.run_at, new.expires_at, now_ms) END,
             due_at = least(CASE WHEN new_state = {SCHEDULED} THEN new.run_at END, new.expires_at)
         WHERE s.job = holder.job;
         PERFORM acta._count(space.ns, now_ms, ARRAY[holder.state], ARRAY[new_state]);

@@ -8,13 +8,6 @@ BEGIN
                          what, given, why, at_index::integer);
 END $$;
 
-CREATE OR REPLACE FUNCTION acta._require_workflows() RETURNS void
-LANGUAGE plpgsql AS $$
-BEGIN
-    PERFORM acta._refuse('unfinalized', acta._unfinalized('a workflow', g.oldest_format))
-    FROM acta.ledger g WHERE g.one AND g.oldest_format < {WORKFLOWS_FORMAT};
-END $$;
-
 -- Adds checked jobs that refer to others. `lineage` has the attributes that children inherit.
 CREATE OR REPLACE FUNCTION acta._add_linked(space acta.namespaces, own boolean, jobs acta.new_job[], stems text[],
                                             now_ms bigint, is_replacing boolean, lineage jsonb) RETURNS acta.added[]
@@ -53,7 +46,6 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._check_links(jobs acta.new_job[], is_awaited boolean) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM acta._require_workflows();
     PERFORM acta._refuse_link('number of dependencies', e.count::text, 'is more than the {MAX_EDGES} allowed')
     FROM (SELECT sum(jsonb_array_length(j.attributes -> 'after')) AS count FROM unnest(jobs) j) e
     WHERE e.count > {MAX_EDGES};

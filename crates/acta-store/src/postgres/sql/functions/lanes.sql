@@ -246,8 +246,7 @@ BEGIN
             generation = space.generation,
             limit_key = CASE WHEN fair_by IS NOT NULL AND NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE
                              THEN acta._turn_key_of(fair_by, s.priority, s.job) END,
-            wait_until = CASE WHEN NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE AND {KEEPS_TRACES}
-                              THEN least(s.due_at, now_ms) END,
+            wait_until = CASE WHEN NOT j.waits AND (s.run_at > now_ms) IS NOT TRUE THEN least(s.due_at, now_ms) END,
             due_at = least(CASE WHEN s.run_at > now_ms AND NOT j.waits THEN s.run_at END, s.due_at),
             flags = s.flags | CASE WHEN j.paused THEN {LANE_PAUSED} ELSE 0 END
         FROM shrunk j WHERE s.ctid = j.next

@@ -210,8 +210,7 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._keep_limits(space acta.namespaces) RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN
-    IF (SELECT g.oldest_format FROM acta.ledger g WHERE g.one) < {PARKING_FORMAT}
-       OR NOT pg_try_advisory_xact_lock_shared({LIMITS_LOCK}, hashtext(space.path)) THEN
+    IF NOT pg_try_advisory_xact_lock_shared({LIMITS_LOCK}, hashtext(space.path)) THEN
         RETURN false;
     END IF;
     RETURN EXISTS (SELECT FROM acta.namespaces n

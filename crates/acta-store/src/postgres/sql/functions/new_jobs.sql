@@ -160,7 +160,6 @@ END $$;
 CREATE OR REPLACE FUNCTION acta._check_attributes(jobs acta.new_job[], OUT replacing boolean, OUT links boolean)
 LANGUAGE plpgsql AS $$
 DECLARE
-    oldest constant integer := (SELECT g.oldest_format FROM acta.ledger g WHERE g.one);
     bad record;
 BEGIN
     SELECT j.ordinality::integer - 1 AS at, f.*, a ->> f.what AS given INTO bad
@@ -170,17 +169,11 @@ BEGIN
         ('onDuplicate', 'is neither skip nor replace', a ->> 'onDuplicate' NOT IN ('skip', 'replace')),
         ('maxDelay', 'requires onDuplicate: replace', a ? 'maxDelay' AND NOT acta._replaces(a)),
         ('timeout', 'must be greater than zero', acta._span_of(a ->> 'timeout') = 0),
-        ('cost', 'is not between 1 and {MAX_COST}', (a -> 'cost')::bigint NOT BETWEEN 1 AND {MAX_COST}),
-        ('metadata', NULL, oldest < {METADATA_FORMAT} AND a -> 'metadata' <> '{}'),
-        ('cost', NULL, oldest < {QUOTAS_FORMAT} AND a ? 'cost'),
-        ('onDuplicate', NULL, oldest < {CONTROLS_FORMAT} AND acta._replaces(a)),
-        ('timeout', NULL, oldest < {CONTROLS_FORMAT} AND a ? 'timeout')) f (what, why, applies)
+        ('cost', 'is not between 1 and {MAX_COST}', (a -> 'cost')::bigint NOT BETWEEN 1 AND {MAX_COST})) f (what, why, applies)
     WHERE f.applies ORDER BY j.ordinality, f.why LIMIT 1;
-    IF bad.why IS NOT NULL THEN
+    IF FOUND THEN
         PERFORM acta._refuse('invalid', format('%s %L %s', bad.what, bad.given, bad.why), bad.what, bad.given, bad.why,
                              bad.at);
-    ELSIF FOUND THEN
-        PERFORM acta._refuse('unfinalized', acta._unfinalized(bad.what, oldest), bad.what, at_index => bad.at);
     END IF;
     PERFORM acta._check_metadata(j.attributes -> 'metadata', j.ordinality - 1)
     FROM unnest(jobs) WITH ORDINALITY j WHERE j.attributes ? 'metadata';

@@ -38,14 +38,6 @@ BEGIN
     ORDER BY q.nth;
 END $$;
 
--- For the processes of release 0.4.
-CREATE OR REPLACE FUNCTION acta._outlooks(queues text[], names text[], sources text[], receipts text[], now_ms bigint)
-RETURNS TABLE (is_idle boolean, next_in_ms bigint, has_receipt boolean)
-LANGUAGE sql STABLE AS $$
-    SELECT o.is_idle, o.next_in_ms, o.has_receipt
-    FROM acta._look_out(queues, names, sources, receipts, NULL, NULL, now_ms) o
-$$;
-
 -- Whether the gate keeps a robot from the jobs of any of these names, or of any at all if `numbers` is null.
 CREATE OR REPLACE FUNCTION acta._is_suspended(of_ns integer, gate jsonb, robot text, numbers integer[], now_ms bigint)
 RETURNS boolean

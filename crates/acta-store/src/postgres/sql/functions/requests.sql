@@ -13,10 +13,8 @@ DECLARE
     locked constant text := pg_advisory_xact_lock({RECORD_LOCK}, hashtext(request.key));
     began constant bigint := _now(now_ms);
     earlier record;
-    needs_record constant boolean := timed_stem IS NULL OR cardinality(jobs) = 0 OR (
-        SELECT g.oldest_format < {TIMED_KEYS_FORMAT}
-            OR ((SELECT r.expires_at FROM records r WHERE r.kind = 'request' AND r.key = request.key) > began) IS TRUE
-        FROM ledger g);
+    needs_record constant boolean := timed_stem IS NULL OR cardinality(jobs) = 0 OR EXISTS (
+        SELECT FROM records r WHERE r.kind = 'request' AND r.key = request.key AND r.expires_at + 0 > began);
     content bigint := 0;
     added added[];
     stored integer;
@@ -63,15 +61,6 @@ BEGIN
     END IF;
     RETURN added;
 END $$;
-
--- For the processes of release 0.4.
-CREATE OR REPLACE FUNCTION acta._add_request(queue text, jobs acta.new_job[], stems text[], now_ms bigint,
-                                             delivery_keys text[], record_key text, content text, checked_until bigint)
-RETURNS acta.added[]
-LANGUAGE sql AS $$
-    SELECT acta._add_keyed(queue, jobs, stems, now_ms, delivery_keys,
-                           ROW(record_key, content, checked_until)::acta.request_record, NULL)
-$$;
 
 -- Saves the record of a request, unless it is a repeat. Refuses a key that a different request has used.
 CREATE OR REPLACE FUNCTION acta._take_request(request acta.request_record, now_ms bigint) RETURNS void

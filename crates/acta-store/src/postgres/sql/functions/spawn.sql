@@ -29,7 +29,6 @@ LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
     total bigint := count + _child_count(parent);
 BEGIN
-    PERFORM _require_workflows();
     saved := (SELECT t.value FROM steps t WHERE t.job = parent AND t.name = step_name);
     IF saved IS NOT NULL THEN
         PERFORM _await_standbys();

@@ -13,7 +13,7 @@ LANGUAGE plpgsql AS $$
 BEGIN
     WITH owned AS (
         SELECT (SELECT o.ctid FROM acta.keys o WHERE o.ns = of_ns AND o.key = j.dedup_key AND o.id = j.id) AS at,
-               acta._replaces(acta._attributes(j.attributes)) AND {KEEPS_TRACES} AS is_remembered
+               acta._replaces(acta._attributes(j.attributes)) AS is_remembered
         FROM acta.jobs j WHERE j.job = ANY (of_jobs)
     ), remembered AS (
         UPDATE acta.keys k SET digest = {RELEASED}
@@ -127,7 +127,7 @@ BEGIN
                            ELSE {LOST_LEASES} END,
         run_at = CASE WHEN m.event IN ('retried', 'snoozed') THEN m.due_at ELSE s.run_at END,
         wait_until = CASE WHEN m.to_state = {WAITING} THEN m.due_at
-                          WHEN m.to_state = {READY} AND {KEEPS_TRACES} THEN least(s.due_at, now_ms) END,
+                          WHEN m.to_state = {READY} THEN least(s.due_at, now_ms) END,
         due_at = CASE WHEN s.fence = 0 AND m.to_state = {READY} THEN s.expires_at ELSE m.due_at END,
         flags = s.flags & ~{FRESH}
                 | CASE WHEN coalesce(m.exception, m.signal) IS NULL OR {IS_INTERRUPTED} THEN 0 ELSE {HAS_DETAILS} END

@@ -47,8 +47,8 @@ ORDER BY q.nth
 
 -- name: context
 -- A queue, with what else most rules read.
-SELECT n.ns, n.path, n.lease_ms, n.retention_ms, n.paused, n.policy::text, acta._now(NULL), g.format, g.oldest_format
-FROM acta.namespaces n, acta.ledger g WHERE lower(n.path) = lower($1 COLLATE "C")
+SELECT n.ns, n.path, n.lease_ms, n.retention_ms, n.paused, n.policy::text, acta._now(NULL)
+FROM acta.namespaces n WHERE lower(n.path) = lower($1 COLLATE "C")
 
 -- name: namespaces
 SELECT ns, path, lease_ms, retention_ms, paused FROM acta.namespaces
