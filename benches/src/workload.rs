@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use acta::{Backoff, Context, Job, JobError, Label, Ledger, QueueConfig, State, Worker};
+use acta_core::StoreExt as _;
 use acta_core::store::{Claim, ClaimOutcome, QueueFilter};
 use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};

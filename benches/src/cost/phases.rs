@@ -126,7 +126,7 @@ async fn run(fixture: &Fixture, lap: impl AsyncFn() -> Result<()>) -> Result<()>
             lap().await?;
             lap().await?;
             queue.live(waves, &lap).await?;
-            fixture.store.recover(namespace(kind)).await?;
+            fixture.store.recover(namespace(kind), acta_core::store::Contact::unbroken()).await?;
         }
     }
     Ok(())

@@ -6,6 +6,7 @@ pub use crate::interface::interruption::Interruption;
 pub use crate::interface::list::page_bytes;
 pub use crate::interface::receipt;
 pub use crate::interface::scan::Scan;
+pub use crate::interface::{derived, parts};
 pub use crate::loops::relay::batch::{Deliverable, batches, cut, take_followers};
 pub use crate::loops::relay::row::Delivery;
 pub use crate::loops::relay::validation::Polled;
@@ -40,7 +41,7 @@ pub use crate::rules::waits::{
 };
 pub use crate::value::digest::{hex, sha256};
 pub use crate::value::envelope;
-pub use crate::value::error::{MAX_TIME_BYTES, check_length, check_size, if_found, if_supported};
+pub use crate::value::error::{MAX_TIME_BYTES, check_length, check_size, if_found};
 pub use crate::value::pointer::{has_value_at, scalar_at};
 
 /// The times of claims and steps, and the calls that read them.

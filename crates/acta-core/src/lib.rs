@@ -26,6 +26,7 @@ pub mod internal;
 mod paths;
 
 pub use interface::changes::{self, Changes};
+pub use interface::shorthands::StoreExt;
 pub use interface::store::Store;
 pub use memory::MemoryQueue;
 pub use model::attributes::{Attributes, Handled, OnDuplicate};

@@ -46,7 +46,7 @@ pub mod relay {
 /// The storage interface of the rules.
 pub mod rows {
     pub use crate::model::queue::*;
-    pub use crate::rules::rows::Rows;
+    pub use crate::rules::rows::{Parking, Rows};
 }
 
 /// The worker registry and per-minute throughput of a queue.

@@ -1,5 +1,6 @@
 //! Searches, filters, pointers and the grouping of error messages.
 
+use acta_core::StoreExt as _;
 use acta_core::internal::{Signature, has_value_at};
 use acta_core::job::FailureKind;
 use acta_core::snapshot::MemoryStore;

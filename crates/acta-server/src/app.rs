@@ -11,7 +11,6 @@ use acta::internal::remote::Host;
 use acta::internal::test_clock::TestClock;
 use acta::ops::{Alert, QueueList, QueueSummary, RecentAttempts, SummaryOptions, Trend};
 use acta::outbox::Source;
-use acta_core::internal::if_supported;
 use acta_core::{Family, Name, Namespace, Result, Timestamp};
 use acta_ops::outbox::OutboxStatus;
 use axum::extract::State;
@@ -136,7 +135,7 @@ impl App {
         let load = async {
             let queues: Vec<_> =
                 self.queues(SECOND).await?.queues.iter().map(|queue| queue.namespace.clone()).collect();
-            let demand = if_supported(self.ledger.demand(queues.clone()).await)?;
+            let demand = self.ledger.demand(queues.clone()).await?;
             Ok(queues.into_iter().zip(demand).collect())
         };
         self.demand.get(SECOND, load).await

@@ -65,14 +65,14 @@ pub(crate) fn write_jobs<R: Rows>(
         rows.save_key(key, record)?;
     }
     for (entry, times) in contents.with_times(&contents.history) {
-        rows.record_timed(entry, times)?;
+        rows.record(entry, times)?;
     }
     for (row, signals) in &contents.signals {
         signals.iter().try_for_each(|(name, payload)| rows.push_signal(*row, name, payload))?;
     }
     for row in contents.steps.keys() {
         for step in contents.timed_steps(*row) {
-            rows.save_timed_step(*row, &step.name, &step.value, step.times)?;
+            rows.save_step(*row, &step.name, &step.value, step.times)?;
         }
     }
     Ok(())

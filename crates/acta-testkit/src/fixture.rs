@@ -4,6 +4,7 @@ use std::any::Any;
 use std::future::Future;
 use std::sync::Arc;
 
+use acta_core::StoreExt as _;
 use acta_core::stats::Activity;
 use acta_core::store::{
     Action, Amendment, Amendments, Claim, ClaimOutcome, Claimant, Dedup, EmptyClaim, Enqueued, Found, Heartbeats,
@@ -277,4 +278,11 @@ impl Fixture {
 /// The ids of jobs, in order.
 pub fn ids(jobs: &[Job]) -> Vec<JobId> {
     jobs.iter().map(|job| job.identity.id.clone()).collect()
+}
+
+/// Sets a queue's lease and retention, and leaves its other settings.
+pub async fn set_defaults(store: &dyn Store, queue: Namespace, settings: acta_core::QueueSettings) -> Result<()> {
+    let before = store.config(queue.clone()).await?;
+    let after = acta_core::internal::join_config(&settings, before.clone());
+    store.swap_config(queue, before, after).await.map(|is_swapped| assert!(is_swapped))
 }

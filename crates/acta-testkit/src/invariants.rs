@@ -9,10 +9,9 @@ pub async fn violations(store: &dyn Store) -> Result<Vec<String>, Error> {
     let mut findings: Vec<Finding> = store.examine().await?;
     let mut whole = checks::UniquenessCheck::default();
     for (queue, tallies) in &overview.queues {
-        if let Some(contents) = store.export(Some(queue.namespace.clone())).await?.contents {
-            findings.extend(checks::contradictions(&contents, tallies));
-            findings.extend(whole.add(&contents));
-        }
+        let contents = acta_core::internal::parts::contents(store, queue.namespace.clone()).await?;
+        findings.extend(checks::contradictions(&contents, tallies));
+        findings.extend(whole.add(&contents));
     }
     let messages = findings.into_iter().map(|Finding { place, what, .. }| format!("{place}: {what}"));
     Ok(overview.unreadable.iter().map(ToString::to_string).chain(messages).collect())

@@ -8,6 +8,7 @@ mod workflows;
 
 use std::fmt::Write;
 
+use acta_core::StoreExt as _;
 use acta_core::history::EndReason;
 use acta_core::internal::failure_queue::{Notice, Withdrawal};
 use acta_core::internal::gate::Gate;
@@ -16,8 +17,8 @@ use acta_core::internal::{Interruption, NextOutlook};
 use acta_core::job::FailureKind;
 use acta_core::stats::{Presence, WorkerInfo};
 use acta_core::store::{
-    Action, Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, Claimant, Dedup, Define, Failure, Heartbeats, Hold,
-    JobBatch, JobSpec, JobUpdate, LaneFilter, Operation, Outcome, QueueFilter, RecordKind, Report, Settlement, Wave,
+    Action, Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, Claimant, Dedup, Failure, Heartbeats, Hold, JobBatch,
+    JobSpec, JobUpdate, LaneFilter, Operation, Outcome, QueueFilter, RecordKind, Report, Settlement, Wave,
 };
 use acta_core::{Backoff, Definition, Error, Item, JobId, Name, QueueSettings, Span, Store, Timestamp};
 use proptest::prelude::*;
@@ -198,7 +199,16 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
             }
             let wave = Wave { namespace: namespace(PATHS[*path]), settlements };
             match then {
-                Some(shape) => format!("{:?}", store.exchange(wave, claim(fixture, *path, shape).await).await),
+                Some(shape) => format!(
+                    "{:?}",
+                    store
+                        .exchange(
+                            Some(wave),
+                            claim(fixture, *path, shape).await,
+                            acta_core::store::ClaimOptions::default()
+                        )
+                        .await
+                ),
                 None => format!("{:?}", store.settle(wave).await),
             }
         }
@@ -230,7 +240,7 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
             };
             format!("{:?}", store.hold(hold).await)
         }
-        Step::Recover(path) => format!("{:?}", store.recover_with(namespace(PATHS[*path]), contact(fixture)).await),
+        Step::Recover(path) => format!("{:?}", store.recover(namespace(PATHS[*path]), contact(fixture)).await),
         Step::Prune(path, limit) => format!("{:?}", store.prune(namespace(PATHS[*path]), usize::from(*limit)).await),
         Step::ApplyRetention(path) => {
             format!("{:?}", store.apply_retention(namespace(PATHS[*path]), jobs_of(store).await).await)
@@ -238,7 +248,7 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
         Step::ClaimOnce(path, shape, key) => {
             claim_twice(store, claim(fixture, *path, shape).await, options(fixture, *key)).await
         }
-        Step::Define(what, number) => format!("{:?}", store.define(define(*what, *number)).await),
+        Step::Define(what, number) => format!("{:?}", define(&*fixture.store, *what, *number).await),
         Step::Pass(millis) => {
             fixture.clock.advance_ms(i64::from(*millis));
             String::new()
@@ -289,7 +299,7 @@ async fn claim_as_foreseen(store: &dyn Store, claim: Claim) -> acta_core::Result
 async fn claim_and_look_ahead(store: &dyn Store, claim: Claim) -> acta_core::Result<ClaimAnswer> {
     let (next, mut options) = (NextOutlook::new(Span::from_millis(60_000)), ClaimOptions::default());
     (options.horizon, options.next_outlook) = (Some(next.horizon), Some(next.clone()));
-    let (_, answer) = store.exchange_with(None, claim.clone(), options.clone()).await?;
+    let (_, answer) = store.exchange(None, claim.clone(), options.clone()).await?;
     if let Some(promised) = next.get() {
         let found = store.outlooks(vec![(claim, options)]).await?[0];
         let rest = found.next_in.or(Some(next.horizon));
@@ -309,11 +319,17 @@ async fn claim_twice(store: &dyn Store, claim: Claim, options: ClaimOptions) -> 
     use acta_core::internal::receipt::{KIND, Receipt};
     let wave = Wave { namespace: claim.namespace.clone(), settlements: Vec::new() };
     let key = options.receipt.clone().unwrap_or_default();
-    let first = store.exchange_with(None, claim.clone(), options).await;
+    let first = store.exchange(None, claim.clone(), options).await;
     if first.is_err() {
         return format!("{first:?}");
     }
-    let second = store.exchange_once(wave, Claim::one(claim.namespace, claim.robot), key.clone()).await;
+    let second = store
+        .exchange(
+            Some(wave),
+            Claim::one(claim.namespace, claim.robot),
+            acta_core::store::ClaimOptions::new(Some(key.clone()), false),
+        )
+        .await;
     let record = store.records(KIND.into(), Some(key)).await.unwrap_or_else(|error| panic!("{error}")).pop();
     format!("{first:?} {second:?} {:?}", record.map(|record| (record.decode::<Receipt>(), record.expires_at)))
 }
@@ -464,13 +480,13 @@ fn act(action: u8, number: i8, now: Timestamp) -> Action {
     }
 }
 
-fn define(what: u8, number: u8) -> Define {
+async fn define(store: &dyn Store, what: u8, number: u8) -> acta_core::Result<()> {
     let retention = (number > 128).then(|| seconds(number % 60));
     if what < 64 {
         let settings = QueueSettings { lease: number.is_multiple_of(2).then(|| seconds(number % 30)), retention };
-        return Define::Queue(namespace(PATHS[usize::from(what) % PATHS.len()]), settings);
+        return crate::fixture::set_defaults(store, namespace(PATHS[usize::from(what) % PATHS.len()]), settings).await;
     }
-    Define::Job(Definition {
+    let definition = Definition {
         lane: number.is_multiple_of(5).then(|| label("lane 0")),
         max_attempts: number.is_multiple_of(3).then_some(u32::from(number % 4)),
         backoff: number.is_multiple_of(4).then_some(Backoff::None),
@@ -478,7 +494,8 @@ fn define(what: u8, number: u8) -> Define {
         retention,
         timeout: (what > 224).then(|| seconds(number % 8)),
         ..Definition::new(name(what % 4))
-    })
+    };
+    store.define(definition).await
 }
 
 /// The ids of all jobs, oldest first.

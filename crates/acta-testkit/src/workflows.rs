@@ -1,5 +1,6 @@
 //! Helpers for tests of dependencies and children.
 
+use acta_core::StoreExt as _;
 use acta_core::store::{Claimant, Enqueued, Failure, JobBatch, JobSpec, Outcome};
 use acta_core::workflow::{LinkQuery, LinkStatus, Relation, Spawn, Spawned, wait_for_children};
 use acta_core::{Job, JobId, Name, Result, State};
@@ -103,7 +104,7 @@ impl Fixture {
     /// The states of these jobs, after every queue has acted on its notices.
     pub async fn settled<const N: usize>(&self, ids: [&JobId; N]) -> [State; N] {
         while let Some(queue) = self.store.notified_queues().await.unwrap().pop() {
-            self.store.recover(queue).await.unwrap();
+            self.store.recover(queue, acta_core::store::Contact::unbroken()).await.unwrap();
         }
         let mut states = [State::Ready; N];
         for (state, id) in states.iter_mut().zip(ids) {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use acta_core::StoreExt as _;
 use acta_core::store::{Enqueued, Found, JobBatch, JobSpec, Operated};
 use acta_core::{
     Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Store, SystemClock, Traceparent,

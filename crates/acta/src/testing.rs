@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::internal::{Plan, RunFacts, conclude, if_supported};
+use acta_core::StoreExt as _;
+use acta_core::internal::{Plan, RunFacts, conclude};
 use acta_core::store::{Claim, ClaimOutcome, Claimant, JobQuery, Outcome};
 use acta_core::worker::Ticket;
 use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Span, State, Timestamp};
@@ -126,7 +127,7 @@ impl TestLedger {
             for worker in workers {
                 ran.extend(self.run(worker).await?);
             }
-            if ran.len() == before && if_supported(self.ledger.store().notified_queues().await)?.is_empty() {
+            if ran.len() == before && self.ledger.store().notified_queues().await?.is_empty() {
                 return Ok(ran);
             }
             assert!(ran.len() <= MAX_JOBS, "{MAX_JOBS} jobs have run, and there are more");

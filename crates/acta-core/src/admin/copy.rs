@@ -6,7 +6,7 @@ use crate::value::{Error, Result, Timestamp};
 
 /// Checks, without changing anything, that the source can be copied and that a target could accept its data.
 pub async fn check_copy_source(from: &dyn Store, now: Timestamp) -> Result<()> {
-    check_known_format(from, "the source").await?;
+    from.format().await?.check_known("a copy", "the source")?;
     let overview = from.queues(QueueFilter::default()).await?;
     if let Some(error) = overview.unreadable.first() {
         return Err(error.clone());
@@ -20,11 +20,6 @@ pub async fn check_copy_source(from: &dyn Store, now: Timestamp) -> Result<()> {
             found.extend(whole.add(part));
         })
         .await?;
-        // Reject a store that cannot list logs or files now, before the copy makes it read-only.
-        from.logged_jobs(queue.namespace.clone()).await?;
-        if let Some(job) = from.jobs_with_attachments(queue.namespace.clone()).await?.pop() {
-            from.attachments(job).await?;
-        }
         if held.is_some() {
             let to = Mark::Leaving { to: String::new() };
             Openness::Open.after(&to, &CopyPreconditions { held, is_used: true }, &queue.namespace)?;
@@ -60,8 +55,8 @@ pub async fn copy_with_progress(
         check_copy_source(from, now).await?;
     }
     if !was_done {
-        check_known_format(from, names.0).await?;
-        check_known_format(to, names.1).await?;
+        from.format().await?.check_known("a copy", names.0)?;
+        to.format().await?.check_known("a copy", names.1)?;
         to.mark(Mark::Arriving { from: names.0.to_owned() }).await?;
         if let Err(error) = from.mark(Mark::Leaving { to: names.1.to_owned() }).await {
             if !has_left {
@@ -76,7 +71,7 @@ pub async fn copy_with_progress(
         return Err(error.clone());
     }
     if !was_done {
-        to.import(from.export(None).await?).await?;
+        to.import(from.common().await?, None).await?;
         for (queue, _) in &overview.queues {
             parts::transfer(from, to, &queue.namespace, |part| progress(part.jobs.len() as u64)).await?;
             for id in from.logged_jobs(queue.namespace.clone()).await? {
@@ -100,7 +95,7 @@ async fn copy_attachments(from: &dyn Store, to: &dyn Store, queue: &crate::value
                 let bytes = if file.size == 0 {
                     Vec::new()
                 } else {
-                    from.attachment_chunk(job.clone(), file.id.clone(), nth).await?
+                    from.file_chunk(Some(job.clone()), file.id.clone(), nth).await?
                 };
                 let step = FileStep::Import(job.clone(), file.clone(), nth, bytes);
                 to.write_file(FileWrite::new(queue.clone(), file.id.clone(), step)).await?;
@@ -131,13 +126,6 @@ pub async fn abandon_copy(from: &dyn Store, to: Option<&dyn Store>, names: (&str
     from.mark(Mark::Staying { to: names.1.to_owned() }).await
 }
 
-async fn check_known_format(store: &dyn Store, place: &str) -> Result<()> {
-    match store.format().await {
-        Err(error) if error == Error::unsupported("format") => Ok(()),
-        format => format?.check_known("a copy", place),
-    }
-}
-
 async fn openness(store: &dyn Store) -> Result<Openness> {
-    Ok(store.export(None).await?.common.openness)
+    Ok(store.common().await?.openness)
 }

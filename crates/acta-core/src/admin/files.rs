@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::checks::MAX_REPORTED;
 use crate::interface::{Contents, Finding, Store};
-use crate::value::{Attachment, AttachmentId, JobId, Namespace, Result, hex, if_supported};
+use crate::value::{Attachment, AttachmentId, JobId, Namespace, Result, hex};
 
 const FIX: &str = "restore it from a backup, or add the job again with its files";
 
@@ -23,7 +23,7 @@ impl Files {
 
     /// Reads every file of the queue.
     pub(super) async fn finish(mut self, store: &dyn Store, queue: &Namespace) -> Result<Vec<Finding>> {
-        for job in if_supported(store.jobs_with_attachments(queue.clone()).await)? {
+        for job in store.jobs_with_attachments(queue.clone()).await? {
             self.0.entry(job).or_default();
         }
         let mut found = Vec::new();
@@ -57,7 +57,7 @@ async fn check_job(store: &dyn Store, job: &JobId, inputs: &[AttachmentId]) -> R
 async fn is_whole(store: &dyn Store, job: &JobId, file: &Attachment) -> Result<bool> {
     let mut digest = Sha256::new();
     for nth in 0..file.chunks() {
-        match store.attachment_chunk(job.clone(), file.id.clone(), nth).await {
+        match store.file_chunk(Some(job.clone()), file.id.clone(), nth).await {
             Err(error) if error.is_not_found() => return Ok(false),
             chunk => digest.update(chunk?),
         }

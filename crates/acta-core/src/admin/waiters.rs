@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 
 use super::checks::MAX_REPORTED;
+use crate::interface::StoreExt as _;
 use crate::interface::{Contents, Finding, LinkQuery, Relation, Store};
 use crate::model::LinkStatus;
 use crate::value::{JobId, Label, Namespace, Result, State};

@@ -46,7 +46,8 @@ impl Claim {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ClaimOptions {
-    /// The key under which the claimed jobs are recorded; see [`Store::exchange_once`](crate::Store::exchange_once).
+    /// The key under which the same commit records the claimed jobs. While that record exists, a repeat settles but
+    /// claims nothing.
     pub receipt: Option<String>,
     /// The claimer settles the attempts that time out. An expired lease is then always a lost one.
     pub reports_timeouts: bool,

@@ -1,5 +1,6 @@
 //! Adding jobs.
 
+use super::Record;
 use crate::model::JobSpec;
 use crate::value::{JobId, Namespace, State};
 
@@ -15,18 +16,25 @@ pub struct JobBatch {
     /// gives up with the code `locked`, so that each job can be added alone.
     #[doc(hidden)]
     pub is_shared: bool,
+    /// Nothing is added unless the ledger still holds this record.
+    pub only_if: Option<Box<Record>>,
 }
 
 impl JobBatch {
     /// A batch of these jobs.
     pub fn new(namespace: Namespace, jobs: Vec<JobSpec>) -> Self {
-        Self { namespace, jobs, is_shared: false }
+        Self { namespace, jobs, is_shared: false, only_if: None }
     }
 
     /// Sets `is_shared`.
     #[doc(hidden)]
     pub fn shared(self, is_shared: bool) -> Self {
         Self { is_shared, ..self }
+    }
+
+    /// Sets `only_if`.
+    pub fn only_if(self, record: Record) -> Self {
+        Self { only_if: Some(Box::new(record)), ..self }
     }
 }
 

@@ -45,7 +45,7 @@ pub struct FailurePage {
     pub unreadable: Vec<Error>,
 }
 
-pub(super) async fn by_search<S: Store + ?Sized>(
+pub(crate) async fn by_search<S: Store + ?Sized>(
     store: &S,
     queues: &[Namespace],
     after: Option<u64>,
@@ -59,21 +59,4 @@ pub(super) async fn by_search<S: Store + ?Sized>(
     };
     let failures = page.jobs.into_iter().filter_map(failure).collect();
     Ok(FailurePage { failures, next: page.next, unreadable: page.unreadable })
-}
-
-pub(super) async fn count_handled<S: Store + ?Sized>(store: &S, queues: &[Namespace]) -> Result<Vec<u64>> {
-    let mut counts = vec![0; queues.len()];
-    for (queue, count) in queues.iter().zip(&mut counts) {
-        let mut after = None;
-        loop {
-            let query = JobQuery::new().queue(queue).state(State::Failed).limit(usize::MAX).after(after);
-            let page = store.search(query).await?;
-            *count += page.jobs.iter().filter(|found| found.job.handled().is_some()).count() as u64;
-            after = page.next;
-            if after.is_none() {
-                break;
-            }
-        }
-    }
-    Ok(counts)
 }

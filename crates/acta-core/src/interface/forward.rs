@@ -16,13 +16,12 @@ macro_rules! declare_forwarding {
             fn is_parallel(&self) -> bool;
             $(
                 $(#[$_method:meta])*
-                async fn $name:ident(&self $(, $argument:ident: $type:ty)* $(,)?) -> Result<$answer:ty> $_default:tt
+                async fn $name:ident(&self $(, $argument:ident: $type:ty)* $(,)?) -> Result<$answer:ty>;
             )*
         }
     ) => {
         /// Expands to every `async` method of [`Store`], with the body `$forward!(self.method(arguments))`. The types
         /// of the arguments and results must be in scope.
-        #[doc(hidden)]
         #[macro_export]
         macro_rules! forward_store {
             ($forward:ident) => {$(

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::Store;
 use crate::model::steps::StepKind;
 use crate::model::{Entry, EntryTimes, StepTimes};
-use crate::value::{JobId, Json, Result};
+use crate::value::Json;
 
 /// How many of the latest pauses and resumptions are read, of the queue and again of the lane.
 pub const MAX_PAUSES: usize = 100;
@@ -63,18 +62,6 @@ pub struct TimedStep {
     pub value: Json,
     /// When it ran.
     pub times: StepTimes,
-}
-
-/// The life of a job in a store that records no times.
-pub async fn untimed<S: Store + ?Sized>(store: &S, id: JobId, parts: LifeParts) -> Result<Life> {
-    let history = if parts.has_history() { store.history(id.clone()).await? } else { Vec::new() };
-    let steps = if parts.has_steps() { store.steps(id).await? } else { Vec::new() };
-    let step = |(name, value)| TimedStep { name, value, times: StepTimes::default() };
-    Ok(Life {
-        history: history.into_iter().map(|entry| (entry, EntryTimes::default())).collect(),
-        steps: steps.into_iter().map(step).collect(),
-        ..Life::default()
-    })
 }
 
 /// A request for a few of a job's steps.

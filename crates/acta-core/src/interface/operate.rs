@@ -1,9 +1,8 @@
-//! Operator actions, pauses and definitions.
+//! Operator actions and pauses.
 
 use serde::Serialize;
 
-use crate::model::{Definition, MAX_PRIORITY, QueueSettings, check_budget, check_lease, check_timeout};
-use crate::value::{Error, JobId, Json, Label, Name, Namespace, Result, State, Timestamp};
+use crate::value::{JobId, Json, Label, Name, Namespace, State, Timestamp};
 
 /// An operator action on jobs of one namespace.
 #[derive(Clone, Debug)]
@@ -75,33 +74,4 @@ pub struct Hold {
     pub actor: Option<Label>,
     /// The reason to record in the history.
     pub reason: Option<String>,
-}
-
-/// A definition or queue settings to register.
-#[derive(Clone, Debug)]
-pub enum Define {
-    /// A job definition; replaces the one of its name.
-    Job(Definition),
-    /// Replaces a queue's job defaults.
-    Queue(Namespace, QueueSettings),
-}
-
-impl Define {
-    /// Rejects invalid settings.
-    pub fn check(&self) -> Result<()> {
-        let (lease, max_attempts, priority) = match self {
-            Self::Job(definition) => (definition.lease, definition.max_attempts, definition.priority),
-            Self::Queue(_, settings) => (settings.lease, None, None),
-        };
-        check_lease(lease)?;
-        check_budget(max_attempts)?;
-        if let Self::Job(definition) = self {
-            check_timeout(definition.timeout)?;
-        }
-        if let Some(priority) = priority.filter(|&priority| priority > MAX_PRIORITY) {
-            let why = format!("is not between 0 and {MAX_PRIORITY}");
-            return Err(Error::invalid("priority", &priority.to_string(), why));
-        }
-        Ok(())
-    }
 }

@@ -32,7 +32,7 @@ pub(super) fn interrupted() -> Error {
 
 impl PartSender {
     /// Sends a part, or `None` after the last part. If the `None` is never sent, the receiver fails.
-    pub(super) async fn send(&self, part: Option<Contents>) -> Result<()> {
+    pub(crate) async fn send(&self, part: Option<Contents>) -> Result<()> {
         self.0.send(part).await.map_err(|_| interrupted())
     }
 }
@@ -48,7 +48,7 @@ impl PartReceiver {
     }
 
     /// Joins all parts.
-    pub(super) async fn collect(self) -> Result<Contents> {
+    pub(crate) async fn collect(self) -> Result<Contents> {
         let mut all = self.next().await?.ok_or_else(interrupted)?;
         while let Some(part) = self.next().await? {
             all.jobs.extend(part.jobs);
@@ -74,20 +74,20 @@ impl PartReceiver {
 pub struct PartWriter {
     part: Contents,
     bytes: usize,
-    sender: Option<PartSender>,
+    sender: PartSender,
 }
 
 impl PartWriter {
-    /// Starts with `first`, which holds the lanes. Without a sender, everything stays in one part.
-    pub fn new(first: Contents, sender: Option<PartSender>) -> Self {
+    /// Starts with `first`, which holds the lanes.
+    pub fn new(first: Contents, sender: PartSender) -> Self {
         Self { part: first, bytes: 0, sender }
     }
 
     /// Returns the part for a row with `bytes` of JSON, after sending the current part if it is full.
     pub fn part(&mut self, bytes: usize) -> Result<&mut Contents> {
-        if let Some(sender) = self.sender.as_ref().filter(|_| self.bytes >= PART_BYTES) {
+        if self.bytes >= PART_BYTES {
             let next = Contents::new(self.part.queue.clone());
-            sender.0.send_blocking(Some(std::mem::replace(&mut self.part, next))).map_err(|_| interrupted())?;
+            self.sender.0.send_blocking(Some(std::mem::replace(&mut self.part, next))).map_err(|_| interrupted())?;
             self.bytes = 0;
         }
         self.bytes += ROW_BYTES + bytes;
@@ -101,13 +101,11 @@ impl PartWriter {
         Ok(())
     }
 
-    /// Ends the stream, or returns the contents if there is no sender.
-    pub fn finish(self) -> Result<Option<Contents>> {
-        let Some(PartSender(sender)) = self.sender else { return Ok(Some(self.part)) };
-        for message in [Some(self.part), None] {
-            sender.send_blocking(message).map_err(|_| interrupted())?;
-        }
-        Ok(None)
+    /// Ends the stream.
+    pub fn finish(self) -> Result<()> {
+        [Some(self.part), None]
+            .into_iter()
+            .try_for_each(|part| self.sender.0.send_blocking(part).map_err(|_| interrupted()))
     }
 }
 
@@ -131,20 +129,27 @@ pub(crate) async fn read(
             }
         }
     };
-    let (exported, consumed) = join(store.export_parts(queue.clone(), sender), consume).await;
+    let (exported, consumed) = join(store.export(queue.clone(), sender), consume).await;
     exported.and(consumed)
 }
 
+/// Reads a whole queue into memory.
+pub async fn contents(store: &dyn Store, queue: Namespace) -> Result<Contents> {
+    let (sender, receiver) = channel();
+    let (exported, contents) = join(store.export(queue, sender), receiver.collect()).await;
+    exported.and(contents)
+}
+
 /// Copies a queue, completely or not at all.
-pub(crate) async fn transfer(
+pub async fn transfer(
     from: &dyn Store,
     to: &dyn Store,
     queue: &Namespace,
     visit: impl FnMut(&Contents) + Send,
 ) -> Result<()> {
     let (sender, receiver) = channel();
-    let common = from.export(None).await?.common;
-    let (exported, imported) = join(read(from, queue, Some(sender), visit), to.import_parts(common, receiver)).await;
+    let common = from.common().await?;
+    let (exported, imported) = join(read(from, queue, Some(sender), visit), to.import(common, Some(receiver))).await;
     // The target stops reading when it fails, or already has the queue.
     if exported == Err(interrupted()) { imported } else { exported.and(imported) }
 }

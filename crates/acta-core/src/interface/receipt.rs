@@ -1,8 +1,6 @@
-//! Receipts: records of what a claim with an idempotency key has taken. See [`Store::exchange_once`].
+//! Receipts: records of what a claim with an idempotency key has taken. See [`ClaimOptions::receipt`](super::ClaimOptions::receipt).
 
-use crate::interface::{
-    Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, Record, RecordKind, SettleAnswer, Store, Wave,
-};
+use crate::interface::{Claim, ClaimAnswer, ClaimOutcome, EmptyClaim, EmptyReason, Record, RecordKind, Wave};
 use crate::value::{Error, JobId, Result, Timestamp};
 
 /// The record kind of receipts.
@@ -32,21 +30,4 @@ pub fn check_same_queue(wave: &Wave, claim: &Claim) -> Result<()> {
         return Ok(());
     }
     Err(Error::invalid("namespace", &wave.namespace.to_string(), "is not the namespace of the claim"))
-}
-
-/// Exchanges and then writes the receipt, for a store that cannot do both in one commit.
-pub(crate) async fn exchange_then_record(
-    store: &(impl Store + ?Sized),
-    wave: Wave,
-    claim: Claim,
-    key: String,
-) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-    if !store.records(KIND.into(), Some(key.clone())).await?.is_empty() {
-        return Ok((store.settle(wave).await?, REPEATED));
-    }
-    let (settled, answer) = store.exchange(wave, claim).await?;
-    if let Some(record) = of(&key, &answer)? {
-        store.swap_record(None, record).await?;
-    }
-    Ok((settled, answer))
 }

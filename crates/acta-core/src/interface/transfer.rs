@@ -4,17 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::interface::{Common, Contents};
 use crate::value::{Error, JobId, Result, Timestamp};
-
-/// An exported part of a ledger.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ExportChunk {
-    /// The ledger-wide data shared by all namespaces.
-    pub common: Common,
-    /// One namespace, or `None` if only ledger-wide data was exported.
-    pub contents: Option<Contents>,
-}
 
 /// Whether a ledger accepts writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

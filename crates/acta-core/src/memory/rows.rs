@@ -29,12 +29,32 @@ fn row_and_standing(job: &Job) -> (u64, JobState) {
 }
 
 impl Rows for MemoryQueue {
-    fn links(&mut self) -> Option<&mut dyn crate::rules::links::Links> {
-        Some(self)
+    fn links(&mut self) -> &mut dyn crate::rules::links::Links {
+        self
     }
 
-    fn holders(&mut self) -> Result<Vec<Identity>> {
-        Ok(self.live().filter(|job| job.standing.state.is_held()).map(|job| job.identity.clone()).collect())
+    fn slots(&mut self, config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {
+        let held = self.live().filter(|job| job.standing.state.is_held());
+        Ok(held.map(|job| (job.identity.id.clone(), config.limit_key(&job.identity))).collect())
+    }
+
+    fn parking(&mut self) -> Option<&mut dyn crate::rules::rows::Parking> {
+        None
+    }
+
+    fn parked_keys(
+        &mut self,
+        _: Timestamp,
+        _: Option<&[Name]>,
+        _: &QueueConfig,
+        _: &dyn Fn(&str) -> usize,
+    ) -> Result<Vec<(u64, JobState, Option<String>)>> {
+        Ok(Vec::new())
+    }
+
+    /// Its store takes the uploads when it saves the queue.
+    fn files(&mut self) -> Option<&mut dyn crate::rules::files::FileRows> {
+        None
     }
 
     fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
@@ -430,11 +450,7 @@ impl Rows for MemoryQueue {
         Ok(gone.len())
     }
 
-    fn record(&mut self, entry: &Entry) -> Result<()> {
-        self.record_timed(entry, EntryTimes::default())
-    }
-
-    fn record_timed(&mut self, entry: &Entry, times: EntryTimes) -> Result<()> {
+    fn record(&mut self, entry: &Entry, times: EntryTimes) -> Result<()> {
         self.changed().push_entry(entry.clone(), times);
         Ok(())
     }
@@ -463,11 +479,7 @@ impl Rows for MemoryQueue {
         Ok(self.contents.steps.get(&row).cloned().unwrap_or_default())
     }
 
-    fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()> {
-        self.save_timed_step(row, name, value, StepTimes::default())
-    }
-
-    fn save_timed_step(&mut self, row: u64, name: &str, value: &Json, times: StepTimes) -> Result<()> {
+    fn save_step(&mut self, row: u64, name: &str, value: &Json, times: StepTimes) -> Result<()> {
         self.changed().push_step(row, TimedStep { name: name.to_owned(), value: value.clone(), times });
         Ok(())
     }

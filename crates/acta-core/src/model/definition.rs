@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Backoff, Span};
-use crate::value::{Label, Name};
+use crate::model::{Backoff, MAX_PRIORITY, Span, check_budget, check_lease, check_timeout};
+use crate::value::{Error, Label, Name, Result};
 
 /// Defaults for jobs of one name. They apply to the options that an enqueue leaves unset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,5 +51,14 @@ impl Definition {
             retention: None,
             timeout: None,
         }
+    }
+
+    /// Refuses values that no job could run with.
+    pub fn check(&self) -> Result<()> {
+        check_lease(self.lease)?;
+        check_budget(self.max_attempts)?;
+        check_timeout(self.timeout)?;
+        let Some(priority) = self.priority.filter(|&priority| priority > MAX_PRIORITY) else { return Ok(()) };
+        Err(Error::invalid("priority", &priority.to_string(), format!("is not between 0 and {MAX_PRIORITY}")))
     }
 }

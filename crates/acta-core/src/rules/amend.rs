@@ -279,7 +279,7 @@ impl<R: Rows> Rules<'_, R> {
         }
         self.lift_withdrawal(row, &identity)?;
         self.withdraw_failure(&identity, job_state)?;
-        let is_linked = self.rows.links().map_or(Ok(false), |links| links.is_linked(row))?;
+        let is_linked = self.rows.links().is_linked(row)?;
         // A job that holds its lane does not wait for its dependencies: one may have been restarted behind it.
         let waits = !identity.attributes.after.is_empty() && !job_state.holds_lane();
         let place = if job_state.holds_lane() || is_linked { job_state.place } else { self.next_place()? };

@@ -58,7 +58,7 @@ impl<R: Rows> Rules<'_, R> {
         let mut brought_in = self.move_due()?;
         let due = brought_in.len();
         // The remaining notices may cancel jobs that this claim would take.
-        let has_notices = self.follow(&mut brought_in)? && self.rows.claims_in_rounds();
+        let has_notices = self.follow(&mut brought_in)? && self.rows.parking().is_some();
         self.is_cut_short = !self.rows.queue().paused && (has_notices || self.clear_backlog(due)?);
         let brought_in = if claim.trace { self.states(&brought_in)? } else { Vec::new() };
         if !self.rows.queue().paused {
@@ -71,7 +71,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Whether the last claim took nothing because it spent its transaction on held-back or expired jobs. A repeated
-    /// claim continues from there. See [`Rows::claims_in_rounds`].
+    /// claim continues from there. See [`Parking`](super::rows::Parking).
     pub fn is_cut_short(&self) -> bool {
         self.is_cut_short
     }
@@ -79,13 +79,13 @@ impl<R: Rows> Rules<'_, R> {
     /// Unparks jobs that were parked under earlier limits. Returns whether too many such jobs, or expired jobs, remain
     /// to find the candidates in this transaction.
     fn clear_backlog(&mut self, recovered: usize) -> Result<bool> {
-        if recovered == MAX_DUE && self.rows.claims_in_rounds() {
+        if recovered == MAX_DUE && self.rows.parking().is_some() {
             let due = self.rows.due(self.now, true, MAX_DUE + MAX_SKIPPED)?;
             if due.iter().filter(|(_, job)| job.is_expired(self.now)).count() > MAX_SKIPPED {
                 return Ok(true);
             }
         }
-        self.rows.unpark()
+        self.rows.parking().map_or(Ok(false), super::rows::Parking::unpark)
     }
 
     /// The candidates in the order in which they are taken, and their slots.

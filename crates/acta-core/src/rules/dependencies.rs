@@ -13,7 +13,7 @@ use crate::model::{
     DEPENDENCIES_SIGNAL, Event, Facts, Identity, JobSpec, JobState, LANE_PREFIX, LaneNumber, MAX_DEPENDENCIES,
     MAX_EDGES,
 };
-use crate::rules::links::{Links, UNKNOWN_DEPENDENCY};
+use crate::rules::links::UNKNOWN_DEPENDENCY;
 use crate::value::{Error, JobId, Name, Result, State, Timestamp};
 
 const PRUNED_FAILURE: &str = "has ended without success and was pruned; give its item a new key to run it again";
@@ -22,10 +22,6 @@ const PRUNED_FAILURE: &str = "has ended without success and was pruned; give its
 pub(super) type References = BTreeMap<String, Enqueued>;
 
 impl<R: Rows> Rules<'_, R> {
-    pub(super) fn links(&mut self) -> Result<&mut dyn Links> {
-        self.rows.links().ok_or_else(|| Error::unsupported("workflows"))
-    }
-
     pub(super) fn awaits_dependencies(&mut self, row: u64, job: &JobState) -> Result<bool> {
         Ok(job.has_detail && self.rows.detail(row)?.awaits_dependencies())
     }
@@ -59,7 +55,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     fn check_dependency(&mut self, id: &JobId, parent: Option<&JobId>) -> Result<()> {
-        let why = match self.links()?.peer(id)? {
+        let why = match self.rows.links().peer(id)? {
             None => UNKNOWN_DEPENDENCY,
             Some(peer) if parent.is_some() && peer.parent.as_ref() != parent => {
                 "is not a child of the same parent; spawn the job detached to run it after others"
@@ -81,7 +77,7 @@ impl<R: Rows> Rules<'_, R> {
             match references.get(name.as_str()) {
                 None => after.push(name.clone()),
                 Some(earlier) if earlier.created => after.push(earlier.id.clone()),
-                Some(earlier) if self.links()?.peer(&earlier.id)?.is_some() => {
+                Some(earlier) if self.rows.links().peer(&earlier.id)?.is_some() => {
                     self.check_dependency(&earlier.id, attributes.depth.and(attributes.parent.as_deref()))?;
                     after.push(earlier.id.clone());
                 }
@@ -112,8 +108,9 @@ impl<R: Rows> Rules<'_, R> {
                 &format!("{why}; if that job can be restarted, `jobs retry` on it restarts both"),
             ));
         }
-        if let Some(links) = self.rows.links().filter(|_| !keeps_steps && job.fence > 0)
-            && let Some(child) = links.keyed_child(row)?
+        if !keeps_steps
+            && job.fence > 0
+            && let Some(child) = self.rows.links().keyed_child(row)?
         {
             let why = format!(
                 "its child {child} keeps a unique key, so a new spawn would skip it and not wait for it; restart it \
@@ -126,10 +123,10 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Refuses to resume a cancelled job whose children have been, or are being, cancelled with it.
     pub(super) fn check_children_left(&mut self, id: &JobId, row: u64, job: &JobState) -> Result<()> {
-        let Some(links) = self.rows.links().filter(|_| job.state == State::Cancelled && job.fence > 0) else {
+        if job.state != State::Cancelled || job.fence == 0 {
             return Ok(());
-        };
-        let counts = links.child_counts(row)?;
+        }
+        let counts = self.rows.links().child_counts(row)?;
         if counts.cancelled + counts.unfinished == 0 {
             return Ok(());
         }
@@ -148,7 +145,7 @@ impl<R: Rows> Rules<'_, R> {
         } else {
             self.rows.save(row, job)?;
         }
-        self.links()?.notify(row)
+        self.rows.links().notify(row)
     }
 
     /// Blocks a head that waits for its dependencies, so that a job restarted at an earlier position runs first.

@@ -234,7 +234,7 @@ impl<R: Rows> Rules<'_, R> {
     /// Saves the lanes that a call's jobs joined, indexes the jobs' dependencies, and parks the jobs.
     pub(super) fn save_lanes(&mut self, lanes: &Lanes) -> Result<()> {
         if let Some(rows) = &lanes.waiters {
-            self.links()?.index(rows.clone(), None)?;
+            self.rows.links().index(rows.clone(), None)?;
         }
         self.park_new(&lanes.parking_keys)?;
         lanes.joined.values().try_for_each(|lane| self.rows.save_lane(lane))

@@ -35,10 +35,9 @@ impl Verdict {
 impl<R: Rows> Rules<'_, R> {
     /// Acts on the queue's notices, and adds the jobs that change to `changed`. Returns whether more may remain.
     pub(super) fn follow(&mut self, changed: &mut Vec<u64>) -> Result<bool> {
-        let mut budget = if self.rows.claims_in_rounds() { MAX_DUE } else { usize::MAX };
+        let mut budget = if self.rows.parking().is_some() { MAX_DUE } else { usize::MAX };
         for _ in 0..MAX_ROUNDS {
-            let Some(links) = self.rows.links() else { return Ok(false) };
-            let (notified, before) = (links.take_notices(budget)?, changed.len());
+            let (notified, before) = (self.rows.links().take_notices(budget)?, changed.len());
             budget = budget.saturating_sub(notified.len());
             // Decide all verdicts before changing any job, as a single SQL statement would.
             let mut verdicts = Vec::new();
@@ -60,7 +59,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Whether [`Rules::follow`] would change a job, for a store that keeps no notices.
     pub(crate) fn is_notified(&mut self) -> Result<bool> {
-        for row in self.links()?.take_notices(usize::MAX)? {
+        for row in self.rows.links().take_notices(usize::MAX)? {
             let job = self.rows.standing(row)?;
             if self.verdict(row, &job)?.as_ref().is_some_and(Verdict::changes_job) {
                 return Ok(true);
@@ -90,14 +89,14 @@ impl<R: Rows> Rules<'_, R> {
         needs_dependencies: bool,
     ) -> Result<Option<(&'static str, String)>> {
         if job.awaiting_parent().is_some()
-            && let Some(parent) = self.links()?.cancelled_parent(row)?
+            && let Some(parent) = self.rows.links().cancelled_parent(row)?
         {
             return Ok(Some((PARENT_CANCELLED, format!("its parent {parent} was cancelled"))));
         }
         if !needs_dependencies || job.attributes.always {
             return Ok(None);
         }
-        Ok(self.links()?.failed_dependency(row)?.map(|(id, status)| {
+        Ok(self.rows.links().failed_dependency(row)?.map(|(id, status)| {
             let what = match status {
                 LinkStatus::Failed => "failed",
                 LinkStatus::Cancelled => "was cancelled",
@@ -114,9 +113,9 @@ impl<R: Rows> Rules<'_, R> {
         }
         let detail = self.rows.detail(row)?;
         if detail.awaits_dependencies() {
-            Ok(Some((CauseCode::WaitingForDependencies, self.links()?.unfinished(row, false, limit)?)))
+            Ok(Some((CauseCode::WaitingForDependencies, self.rows.links().unfinished(row, false, limit)?)))
         } else if detail.awaits_children() && job.state == State::Waiting {
-            Ok(Some((CauseCode::WaitingForChildren, self.links()?.unfinished(row, true, limit)?)))
+            Ok(Some((CauseCode::WaitingForChildren, self.rows.links().unfinished(row, true, limit)?)))
         } else {
             Ok(None)
         }

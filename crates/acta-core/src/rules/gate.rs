@@ -8,7 +8,7 @@ use super::claim::Candidate;
 use super::{Rows, Rules};
 use crate::interface::{Claim, EmptyClaim, EmptyReason, Record, RecordKind};
 use crate::model::{APART_AFTER, Gate, Identity};
-use crate::value::{Label, Name, Result, Timestamp, if_supported};
+use crate::value::{Label, Name, Result, Timestamp};
 
 pub(super) fn name_of(job: &Identity) -> &str {
     job.name.as_ref().map_or("", Name::as_str)
@@ -28,7 +28,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     pub(super) fn read_gate(&mut self, key: &str) -> Result<Gate> {
-        let record = if_supported(self.rows.shared(RecordKind::Gate, key, self.now))?;
+        let record = self.rows.shared(RecordKind::Gate, key, self.now)?;
         // A damaged record must not stop the queue.
         Ok(record.and_then(|record| record.decode().ok()).unwrap_or_default())
     }
@@ -43,7 +43,7 @@ impl<R: Rows> Rules<'_, R> {
 
     pub(super) fn write_gate(&mut self, key: &str, gate: &Gate) -> Result<()> {
         let record = Record::new(RecordKind::Gate.name(), key, gate)?;
-        if_supported(self.rows.save_shared(if gate.is_empty() { record.expiring(Timestamp::MIN) } else { record }))
+        self.rows.save_shared(if gate.is_empty() { record.expiring(Timestamp::MIN) } else { record })
     }
 
     /// Removes the gate's outdated entries.

@@ -87,7 +87,7 @@ impl<R: Rows> Rules<'_, R> {
     /// Parks the candidates that do not fit until it has found `wanted` that do, and returns the ones that fit. If it
     /// gives up sooner, it also returns the rank of the last candidate that it read.
     fn walk(&mut self, load: &Load, names: Option<&[Name]>, wanted: usize) -> Result<(Vec<Fitting>, Option<Rank>)> {
-        let in_rounds = self.rows.claims_in_rounds();
+        let in_rounds = self.rows.parking().is_some();
         let (mut window, mut parked, mut bytes_read) = (wanted, 0, 0);
         loop {
             let batch = self.rows.candidates(self.now, names, window)?;
@@ -101,7 +101,7 @@ impl<R: Rows> Rules<'_, R> {
                     key => fitting.push(Fitting { row, state, key, identity: Some(identity) }),
                 }
             }
-            let is_parked = self.rows.park(&passed)?;
+            self.rows.parking().map_or(Ok(()), |parking| parking.park(&passed))?;
             (parked, bytes_read) = (parked + passed.len(), bytes_read + bytes);
             if is_last || fitting.len() >= wanted {
                 return Ok((fitting, None));
@@ -110,7 +110,7 @@ impl<R: Rows> Rules<'_, R> {
                 return Ok((fitting, last));
             }
             let allowed = if in_rounds { MAX_PARKED - parked } else { MAX_PARKED };
-            window = if is_parked { (window * 2).min(wanted + allowed) } else { window * 2 };
+            window = if in_rounds { (window * 2).min(wanted + allowed) } else { window * 2 };
         }
     }
 }

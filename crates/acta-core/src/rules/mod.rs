@@ -64,8 +64,7 @@ use crate::model::{
     KeyHold, KeyRecord, Lane, LaneNumber, Measures, QueueConfig, Tally, failure_queue, join_config, minute_of,
     transition,
 };
-use crate::rules::links::Links;
-use crate::value::{Error, JobId, Json, Label, Random, Result, State, Timestamp};
+use crate::value::{Error, JobId, Label, Random, Result, State, Timestamp};
 
 /// The operations on one namespace's rows at a fixed time.
 pub struct Rules<'a, R: Rows> {
@@ -139,7 +138,7 @@ impl<'a, R: Rows> Rules<'a, R> {
         let live = self.backlog()?;
         let why = if live > 0 {
             format!("has unfinished jobs ({live}); finish or cancel them")
-        } else if let Some(waiter) = self.rows.links().map_or(Ok(None), Links::outside_waiter)? {
+        } else if let Some(waiter) = self.rows.links().outside_waiter()? {
             format!("has a job that {waiter} in another queue waits for; let that job succeed or be pruned")
         } else {
             return Ok(());
@@ -155,22 +154,10 @@ impl<'a, R: Rows> Rules<'a, R> {
         Ok(Job { row, identity, standing: job_state, detail })
     }
 
-    /// The job that owns a deduplication key, unless it has been pruned.
-    pub fn key_holder(&mut self, key: &Label) -> Result<Option<JobId>> {
-        let record = self.rows.key(key)?;
-        Ok(record.filter(|record| record.expires_at.is_none() && !record.is_released()).map(|record| record.id))
-    }
-
     /// The owner of each deduplication key, pruned or not.
     pub fn key_records(&mut self, keys: &[Label]) -> Result<Vec<Option<KeyRecord>>> {
         let records = self.rows.keys(&keys.iter().collect::<Vec<_>>())?;
         Ok(records.into_iter().map(|record| record.filter(|record| !record.is_released())).collect())
-    }
-
-    /// The saved results of a job's steps and waits.
-    pub fn steps(&mut self, id: &JobId) -> Result<Vec<(String, Json)>> {
-        let (row, _) = self.find(id)?;
-        self.rows.steps(row)
     }
 
     fn find(&mut self, id: &JobId) -> Result<(u64, JobState)> {
@@ -211,10 +198,8 @@ impl<'a, R: Rows> Rules<'a, R> {
             job_state.lane_paused = false;
         }
         self.rows.save(row, job_state)?;
-        if (before.0.is_final() || job_state.state.is_final())
-            && let Some(links) = self.rows.links()
-        {
-            links.announce(row)?;
+        if before.0.is_final() || job_state.state.is_final() {
+            self.rows.links().announce(row)?;
         }
         let frees_slot = before.0.is_held() && !job_state.state.is_held() && !self.policy()?.limits.is_empty();
         if job_state.may_be_claimed() || frees_slot {
@@ -331,6 +316,6 @@ impl<'a, R: Rows> Rules<'a, R> {
     ) -> Result<()> {
         let mut entry = Entry::of_job(self.now, row, event);
         fill(&mut entry);
-        self.rows.record_timed(&entry, times)
+        self.rows.record(&entry, times)
     }
 }

@@ -107,8 +107,8 @@ impl<R: Rows> Rules<'_, R> {
             Action::Pause => self.mark(id, row, &mut job_state, Event::Pause, EventKind::Paused, operation)?,
             Action::Resume if !job_state.paused && !job_state.state.is_final() => {
                 // Reindexing repairs a stranded waiter and missing links.
-                if let Some(links) = self.rows.links().filter(|_| job_state.has_detail || job_state.fence > 0) {
-                    links.index(row..=row, None)?;
+                if job_state.has_detail || job_state.fence > 0 {
+                    self.rows.links().index(row..=row, None)?;
                 }
             }
             Action::Resume => self.mark(id, row, &mut job_state, Event::Resume, EventKind::Resumed, operation)?,

@@ -38,7 +38,7 @@ impl<R: Rows> Rules<'_, R> {
         if !hold.paused {
             self.rows.wake();
         }
-        self.rows.record(&Entry {
+        let entry = Entry {
             at: self.now,
             event: if hold.paused { EventKind::Paused } else { EventKind::Resumed },
             row: None,
@@ -48,7 +48,8 @@ impl<R: Rows> Rules<'_, R> {
             reason: hold.reason.clone(),
             run_at: None,
             exception: None,
-        })
+        };
+        self.rows.record(&entry, crate::model::EntryTimes::default())
     }
 
     fn hold_lane(&mut self, lane: Lane, paused: bool) -> Result<bool> {

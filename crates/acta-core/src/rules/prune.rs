@@ -83,7 +83,7 @@ impl<R: Rows> Rules<'_, R> {
         let is_open = match job_state.state {
             State::Failed => identity.handled(job_state).is_none(),
             State::Cancelled if !identity.attributes.after.is_empty() => {
-                let failed = self.rows.links().map(|links| links.failed_dependency(row)).transpose()?.flatten();
+                let failed = self.rows.links().failed_dependency(row)?;
                 failed.is_none() && self.rows.detail(row)?.is_cancelled_by_dependency()
             }
             _ => false,
@@ -116,7 +116,10 @@ impl<R: Rows> Rules<'_, R> {
     /// For each of these jobs, the time until which its workflow needs it.
     fn needed_until(&mut self, jobs: &[(u64, JobState)]) -> Result<BTreeMap<u64, Timestamp>> {
         let mut until = BTreeMap::new();
-        let Some(links) = self.rows.links().filter(|_| !jobs.is_empty()) else { return Ok(until) };
+        if jobs.is_empty() {
+            return Ok(until);
+        }
+        let links = self.rows.links();
         let ends: BTreeMap<_, _> = jobs.iter().map(|(row, job)| (*row, job.finished_at.unwrap_or(self.now))).collect();
         let rows: Vec<_> = ends.keys().copied().collect();
         let (mut needs, failures) = (links.needs(&rows)?, links.open_failures(&rows)?);
@@ -156,7 +159,7 @@ impl<R: Rows> Rules<'_, R> {
             "only a finished job can be erased; cancel it first"
         } else if job.holds_lane() {
             "it holds its lane; mark it as handled first"
-        } else if self.rows.links().map_or(Ok(false), |links| links.is_needed(row))? {
+        } else if self.rows.links().is_needed(row)? {
             "its workflow needs it; let its unfinished jobs end, and erase those that have failed too"
         } else if self.guides_next_successor(&job, &identity)? {
             "an earlier job with its key is unfinished; wait for that, or cancel it"

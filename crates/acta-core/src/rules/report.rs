@@ -88,7 +88,7 @@ impl<R: Rows> Rules<'_, R> {
                     return Ok(());
                 }
                 self.rows.step_counts(row)?.check_room_for(name)?;
-                self.rows.save_timed_step(row, name, value, StepTimes::saved_by(job_state, ran, now))
+                self.rows.save_step(row, name, value, StepTimes::saved_by(job_state, ran, now))
             }
         }
     }

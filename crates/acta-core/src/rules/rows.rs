@@ -1,7 +1,5 @@
 //! The storage interface of the rules: indexed reads and writes within one namespace.
 
-#![allow(unused_variables, reason = "a default that refuses the call still names its arguments")]
-
 use std::collections::BTreeMap;
 
 use super::links::Links;
@@ -11,7 +9,7 @@ use crate::model::{
     Attributes, Definition, Detail, Entry, EntryTimes, Flow, Identity, Interruptions, Job, JobState, KeyRecord, Lane,
     LaneNumber, Measures, Minute, Queue, QueueConfig, Registered, StepTimes, Tallies, Tally, Throttle,
 };
-use crate::value::{JobId, Json, Label, Name, Namespace, Result, Timestamp, if_supported};
+use crate::value::{JobId, Json, Label, Name, Namespace, Result, Timestamp};
 
 /// The rows of one namespace, inside one atomic operation.
 ///
@@ -21,9 +19,7 @@ pub trait Rows {
     /// The namespace.
     fn queue(&self) -> &Queue;
     /// The policy of the queue.
-    fn policy(&mut self) -> Result<QueueConfig> {
-        Ok(QueueConfig::default())
-    }
+    fn policy(&mut self) -> Result<QueueConfig>;
     /// Pauses or resumes the namespace.
     fn set_queue_paused(&mut self, paused: bool) -> Result<()>;
     /// A job definition that the ledger knows.
@@ -40,7 +36,7 @@ pub trait Rows {
     /// The job with this id.
     fn find(&mut self, id: &JobId) -> Result<Option<(u64, JobState)>>;
     /// Announces upcoming [`Rows::find`] calls, so that the store can load the jobs in one query.
-    fn prefetch(&mut self, ids: &mut dyn Iterator<Item = &JobId>) -> Result<()> {
+    fn prefetch(&mut self, _ids: &mut dyn Iterator<Item = &JobId>) -> Result<()> {
         Ok(())
     }
     /// The immutable fields of the job in `row`.
@@ -58,47 +54,34 @@ pub trait Rows {
     /// Saves the rarely set fields of the job in `row`.
     fn save_detail(&mut self, row: u64, detail: &Detail) -> Result<()>;
     /// Puts the job in `row`, which had no lane, into this one.
-    fn save_lane_name(&mut self, row: u64, lane: &Label) -> Result<()> {
-        Err(crate::value::Error::unsupported("debouncing"))
-    }
+    fn save_lane_name(&mut self, row: u64, lane: &Label) -> Result<()>;
     /// Replaces the payload of the job in `row`, which is not claimed, and unparks it.
-    fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()> {
-        Err(crate::value::Error::unsupported("corrections"))
-    }
+    fn save_payload(&mut self, row: u64, payload: &Json) -> Result<()>;
     /// Like [`Rows::save_payload`], with the business key, back-off, lease, trace context and attributes too.
-    fn save_identity(&mut self, row: u64, identity: &Identity) -> Result<()> {
-        self.save_payload(row, &identity.payload)
-    }
+    fn save_identity(&mut self, row: u64, identity: &Identity) -> Result<()>;
     /// Sets or removes the handled mark of the failed job in `row`, which has a detail.
-    fn save_handled(&mut self, row: u64, mark: Option<&crate::model::Handled>) -> Result<()> {
-        Err(crate::value::Error::unsupported("handled failures"))
-    }
+    fn save_handled(&mut self, row: u64, mark: Option<&crate::model::Handled>) -> Result<()>;
     /// Sets or removes the [`Identity::interruptions`] of the job in `row`.
     fn save_interruptions(&mut self, row: u64, counts: Option<&Interruptions>) -> Result<()> {
         let identity = self.identity(row)?;
         let attributes =
             Attributes { interruptions: counts.cloned().map(Box::new), ..Attributes::clone(&identity.attributes) };
-        if_supported(self.save_identity(row, &Identity { attributes: attributes.into(), ..identity }))
+        self.save_identity(row, &Identity { attributes: attributes.into(), ..identity })
     }
     /// Removes the attribute `typed` of the job in `row`.
-    #[doc(hidden)]
     fn forget_typed(&mut self, row: u64) -> Result<()> {
         let identity = self.identity(row)?;
         let attributes = Attributes { typed: false, ..Attributes::clone(&identity.attributes) };
         self.save_identity(row, &Identity { attributes: attributes.into(), ..identity })
     }
     /// Sets or removes the attribute `withdrawn` of the job in `row`.
-    #[doc(hidden)]
     fn save_withdrawn(&mut self, row: u64, withdrawn: bool) -> Result<()> {
         let identity = self.identity(row)?;
         let attributes = Attributes { withdrawn, ..Attributes::clone(&identity.attributes) };
-        if_supported(self.save_identity(row, &Identity { attributes: attributes.into(), ..identity }))
+        self.save_identity(row, &Identity { attributes: attributes.into(), ..identity })
     }
     /// Changes the key and the deduplication key of the job in `row`.
-    #[doc(hidden)]
-    fn save_keys(&mut self, row: u64, key: &Label, dedup_key: Option<&Label>) -> Result<()> {
-        Err(crate::value::Error::unsupported("corrected keys"))
-    }
+    fn save_keys(&mut self, row: u64, key: &Label, dedup_key: Option<&Label>) -> Result<()>;
     /// Deletes the job in `row` and all its data except its deduplication key.
     fn delete(&mut self, row: u64) -> Result<()>;
     /// [`Rows::delete`] for several jobs.
@@ -107,7 +90,7 @@ pub trait Rows {
     }
 
     /// Requests that waiting workers be notified after the commit, because a job became claimable or was scheduled.
-    fn wake(&mut self) {}
+    fn wake(&mut self);
 
     /// Moves one job between counters. `None` means that the job is being created or deleted.
     fn count(&mut self, from: Option<Tally>, to: Option<Tally>);
@@ -116,7 +99,7 @@ pub trait Rows {
     /// Adds to a minute's throughput.
     fn flow(&mut self, minute: Timestamp, flow: Flow);
     /// Adds to a minute's measures.
-    fn measure(&mut self, minute: Timestamp, measures: Measures) {}
+    fn measure(&mut self, minute: Timestamp, measures: Measures);
     /// The non-empty throughput buckets starting at `from`, oldest first.
     fn minutes(&mut self, from: Timestamp) -> Result<Vec<Minute>>;
     /// Removes throughput buckets older than `before`, oldest first.
@@ -148,35 +131,17 @@ pub trait Rows {
         Ok(self.candidates(now, names, limit)?.into_iter().map(|(row, state, _)| (row, state)).collect())
     }
     /// The rows of the newest claimable jobs of one name, parked or not. If some of them have no exception, it
-    /// returns only those. The default returns none, so that each of the breaker's trials takes the first job in the queue.
-    fn newest_candidates(&mut self, now: Timestamp, name: &Name, limit: usize) -> Result<Vec<u64>> {
-        Ok(Vec::new())
-    }
-    /// Whether the store repeats a claim that [was cut short](crate::Rules::is_cut_short). If so, it must park jobs,
-    /// and [`Rows::candidates`] may stop once the payloads reach [the budget](crate::policy::MAX_BYTES_PER_CALL).
-    ///
-    /// Each round is committed, so other writers wait for one round at most.
-    fn claims_in_rounds(&self) -> bool {
-        false
-    }
+    /// returns only those.
+    fn newest_candidates(&mut self, now: Timestamp, name: &Name, limit: usize) -> Result<Vec<u64>>;
     /// Whether a robot holds a job whose lease lasts beyond `now`.
-    fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool> {
-        Ok(false)
-    }
+    fn is_busy(&mut self, robot: &Label, now: Timestamp) -> Result<bool>;
     /// The queues of the ledger in which any worker of a process [is busy](Rows::is_busy).
-    #[doc(hidden)]
-    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<Namespace>> {
-        Ok(Vec::from_iter(self.is_busy(robot, now)?.then(|| self.queue().namespace.clone())))
-    }
+    fn busy_queues(&mut self, robot: &Label, now: Timestamp) -> Result<Vec<Namespace>>;
     /// How many jobs have a lease that lasts beyond `now`.
-    fn count_leases(&mut self, now: Timestamp) -> Result<u64> {
-        Err(crate::value::Error::unsupported("demand"))
-    }
+    fn count_leases(&mut self, now: Timestamp) -> Result<u64>;
     /// All job names that the ledger knows. Only the breaker needs this. To include jobs without a name, the breaker
     /// passes the empty name in `names` arguments.
-    fn names(&mut self) -> Result<Vec<Name>> {
-        Err(crate::value::Error::unsupported("the breaker"))
-    }
+    fn names(&mut self) -> Result<Vec<Name>>;
     /// Whether any lane head, or any live job without a lane, has one of these names.
     fn any_head_named(&mut self, names: &[Name]) -> Result<bool>;
     /// The earliest lease expiry that makes a job claimable or completes a cancellation. Excludes paused jobs and
@@ -208,13 +173,9 @@ pub trait Rows {
     /// The lane's first blocked member, by position.
     fn lane_next(&mut self, number: LaneNumber) -> Result<Option<(u64, JobState)>>;
     /// The failed job that [holds](JobState::holds_lane) a lane.
-    fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>> {
-        Ok(None)
-    }
+    fn lane_holder(&mut self, lane: &Label) -> Result<Option<(u64, JobState)>>;
     /// Sets or clears the row of the failed job that holds a lane.
-    fn save_lane_holder(&mut self, lane: &Label, row: Option<u64>) -> Result<()> {
-        Err(crate::value::Error::unsupported("held lanes"))
-    }
+    fn save_lane_holder(&mut self, lane: &Label, row: Option<u64>) -> Result<()>;
 
     /// The owner of a deduplication key.
     fn key(&mut self, key: &Label) -> Result<Option<KeyRecord>>;
@@ -230,23 +191,13 @@ pub trait Rows {
     fn remove_expired_keys(&mut self, now: Timestamp, limit: usize) -> Result<usize>;
 
     /// Appends to the history.
-    fn record(&mut self, entry: &Entry) -> Result<()>;
-    /// Like [`Rows::record`]. The default does not keep the times.
-    #[doc(hidden)]
-    fn record_timed(&mut self, entry: &Entry, times: EntryTimes) -> Result<()> {
-        self.record(entry)
-    }
-    /// The history of one claim of the job in `row`, oldest first. With the default, a repeated settlement is
-    /// recognised only until the next claim.
-    fn history_of_claim(&mut self, row: u64, fence: u64) -> Result<Vec<Entry>> {
-        Ok(Vec::new())
-    }
+    fn record(&mut self, entry: &Entry, times: EntryTimes) -> Result<()>;
+    /// The history of one claim of the job in `row`, oldest first.
+    fn history_of_claim(&mut self, row: u64, fence: u64) -> Result<Vec<Entry>>;
     /// Saves a signal for the job in `row`.
     fn push_signal(&mut self, row: u64, name: &Name, payload: &Json) -> Result<()>;
     /// The name of the oldest saved signal.
-    fn first_signal(&mut self, row: u64) -> Result<Option<Name>> {
-        Err(crate::value::Error::unsupported("first_signal"))
-    }
+    fn first_signal(&mut self, row: u64) -> Result<Option<Name>>;
     /// Takes the oldest saved signal of that name.
     fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>>;
     /// The results of the job's steps, by name.
@@ -256,41 +207,24 @@ pub trait Rows {
         Ok(self.steps(row)?.into_iter().map(|(name, _)| name).collect())
     }
     /// Saves a step's result.
-    fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()>;
-    /// Like [`Rows::save_step`]. The default does not keep the times.
-    #[doc(hidden)]
-    fn save_timed_step(&mut self, row: u64, name: &str, value: &Json, times: StepTimes) -> Result<()> {
-        self.save_step(row, name, value)
-    }
+    fn save_step(&mut self, row: u64, name: &str, value: &Json, times: StepTimes) -> Result<()>;
     /// The result of one of the job's steps.
-    #[doc(hidden)]
     fn step(&mut self, row: u64, name: &str) -> Result<Option<Json>> {
         Ok(self.steps(row)?.into_iter().find(|(saved, _)| saved == name).map(|(_, value)| value))
     }
     /// Counts the job's steps.
-    #[doc(hidden)]
-    fn step_counts(&mut self, row: u64) -> Result<StepCounts> {
-        Ok(StepCounts::of_names(&self.step_names(row)?))
-    }
+    fn step_counts(&mut self, row: u64) -> Result<StepCounts>;
     /// Removes the job's steps and signals, and so its links to its children.
     fn forget(&mut self, row: u64) -> Result<()>;
     /// Removes some of the job's steps, and its links to the children of the spawns among them.
-    #[doc(hidden)]
     fn cut_steps(&mut self, row: u64, cut: &super::journal::Cut) -> Result<()>;
     /// The last claim that has saved a step other than a note or a signal, and the last that has failed and was retried.
-    #[doc(hidden)]
     fn last_step_and_retry(&mut self, row: u64) -> Result<(Option<u64>, Option<u64>)>;
 
-    /// The claimed and running jobs. Needed only for limits, like the methods below.
-    fn holders(&mut self) -> Result<Vec<Identity>> {
-        Err(crate::value::Error::unsupported("limits"))
-    }
     /// The claimed and running jobs with their limit keys.
-    fn slots(&mut self, config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {
-        Ok(self.holders()?.into_iter().map(|job| (job.id.clone(), config.limit_key(&job))).collect())
-    }
+    fn slots(&mut self, config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>>;
     /// May store the limit keys of jobs that were just claimed, so that [`Rows::slots`] need not read their payloads.
-    fn save_slots(&mut self, slots: &[(u64, Option<String>)]) -> Result<()> {
+    fn save_slots(&mut self, _slots: &[(u64, Option<String>)]) -> Result<()> {
         Ok(())
     }
     /// The limit key of the job in `row`. `None` if no limit, or only the overall limit, applies to the job.
@@ -306,69 +240,49 @@ pub trait Rows {
         rows.iter().map(|row| Ok(super::load::cost_of(&self.outline(*row)?))).collect()
     }
     /// The throttles that last beyond `now_us`, by limit key.
-    fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>> {
-        Err(crate::value::Error::unsupported("limits"))
-    }
+    fn throttles(&mut self, now_us: i64) -> Result<BTreeMap<String, Throttle>>;
     /// Jobs whose lease has expired, paused or not, by that time and then position.
-    #[doc(hidden)]
-    fn lapsed(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>> {
-        Ok(self.due(now, true, limit)?.into_iter().filter(|(_, job)| job.state.is_held()).collect())
-    }
+    fn lapsed(&mut self, now: Timestamp, limit: usize) -> Result<Vec<(u64, JobState)>>;
     /// The stored settings of another queue; the defaults if it does not exist.
-    #[doc(hidden)]
-    fn config_of(&mut self, queue: &Namespace) -> Result<QueueConfig> {
-        Ok(QueueConfig::default())
-    }
+    fn config_of(&mut self, queue: &Namespace) -> Result<QueueConfig>;
     /// Runs `act` on another queue, if that exists. It may read the held jobs and the workers, and change the throttles.
-    #[doc(hidden)]
-    fn in_other(&mut self, queue: &Namespace, act: &mut dyn FnMut(&mut dyn Rows) -> Result<()>) -> Result<()> {
-        Err(crate::value::Error::unsupported("shared limits"))
-    }
+    fn in_other(&mut self, queue: &Namespace, act: &mut dyn FnMut(&mut dyn Rows) -> Result<()>) -> Result<()>;
     /// Saves throttles and drops the expired ones.
-    fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()> {
-        Err(crate::value::Error::unsupported("limits"))
-    }
-    /// Moves jobs from [`Rows::candidates`] to [`Rows::parked`], under their limit keys. Returns false if the store
-    /// does not park jobs.
-    fn park(&mut self, jobs: &[(u64, String)]) -> Result<bool> {
-        Ok(false)
-    }
-    /// At least the first `room(key)` parked candidates of each limit key.
-    fn parked(
-        &mut self,
-        now: Timestamp,
-        names: Option<&[Name]>,
-        room: &dyn Fn(&str) -> usize,
-    ) -> Result<Vec<(u64, JobState, Identity)>> {
-        Ok(Vec::new())
-    }
-    /// Like [`Rows::parked`], with the limit key instead of the immutable fields.
+    fn save_throttles(&mut self, throttles: BTreeMap<String, Throttle>, now_us: i64) -> Result<()>;
+    /// At least the first `room(key)` parked candidates of each limit key, with that key.
     fn parked_keys(
         &mut self,
         now: Timestamp,
         names: Option<&[Name]>,
         config: &QueueConfig,
         room: &dyn Fn(&str) -> usize,
-    ) -> Result<Vec<(u64, JobState, Option<String>)>> {
-        let parked = self.parked(now, names, room)?;
-        Ok(parked.into_iter().map(|(row, state, job)| (row, state, config.limit_key(&job))).collect())
-    }
-    /// Returns some of the jobs that were parked under earlier limits to [`Rows::candidates`], and says whether more
-    /// remain.
-    fn unpark(&mut self) -> Result<bool> {
-        Ok(false)
-    }
+    ) -> Result<Vec<(u64, JobState, Option<String>)>>;
+    /// One of the ledger's records, unless it has expired. Turns and the gate need this and [`Rows::save_shared`].
+    fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>>;
+    /// The index of parked jobs, if the rules keep it for this store.
+    fn parking(&mut self) -> Option<&mut dyn Parking>;
+    /// The index of dependencies and children.
+    fn links(&mut self) -> &mut dyn Links;
+    /// The storage of files, if new jobs take their uploads in the same transaction.
+    fn files(&mut self) -> Option<&mut dyn super::files::FileRows>;
+    /// Adds or replaces a record.
+    fn save_shared(&mut self, record: Record) -> Result<()>;
+}
 
-    /// The number that identifies the *line* of parked jobs for each of these job names, or for each name that has
-    /// parked jobs. This and the next two methods are called only if the store [claims in
-    /// rounds](Rows::claims_in_rounds).
-    fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>> {
-        Err(crate::value::Error::unsupported("turns"))
-    }
+/// The jobs that a limit or turns have taken out of [`Rows::candidates`].
+///
+/// A store that parks jobs repeats a claim that [was cut short](crate::Rules::is_cut_short), and commits each round, so
+/// other writers wait for one round at most. Its [`Rows::candidates`] may stop once the payloads reach
+/// [the budget](crate::policy::MAX_BYTES_PER_CALL).
+pub trait Parking {
+    /// Parks jobs under their keys.
+    fn park(&mut self, jobs: &[(u64, String)]) -> Result<()>;
+    /// Returns some of the jobs that were parked under earlier limits to the candidates, and says whether more remain.
+    fn unpark(&mut self) -> Result<bool>;
+    /// The number that identifies the *line* of parked jobs for each of these job names, or for each name that has any.
+    fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>>;
     /// The first key, starting at `from`, under which jobs of this line are parked.
-    fn next_parked_key(&mut self, line: i64, from: &str) -> Result<Option<String>> {
-        Err(crate::value::Error::unsupported("turns"))
-    }
+    fn next_parked_key(&mut self, line: i64, from: &str) -> Result<Option<String>>;
     /// The first unexpired job parked under `key` that has the priority in `after` and a later position.
     fn next_parked(
         &mut self,
@@ -376,25 +290,5 @@ pub trait Rows {
         line: i64,
         key: &str,
         after: (u8, u64),
-    ) -> Result<Option<(u64, JobState)>> {
-        Err(crate::value::Error::unsupported("turns"))
-    }
-    /// One of the ledger's records, unless it has expired. Turns and the gate need this and [`Rows::save_shared`].
-    fn shared(&mut self, kind: RecordKind, key: &str, now: Timestamp) -> Result<Option<Record>> {
-        Err(crate::value::Error::unsupported("shared records"))
-    }
-    /// The index of dependencies and children, if the store supports them.
-    #[doc(hidden)]
-    fn links(&mut self) -> Option<&mut dyn Links> {
-        None
-    }
-    /// The storage of files, if new jobs take their uploads in the same transaction.
-    #[doc(hidden)]
-    fn files(&mut self) -> Option<&mut dyn super::files::FileRows> {
-        None
-    }
-    /// Adds or replaces a record.
-    fn save_shared(&mut self, record: Record) -> Result<()> {
-        Err(crate::value::Error::unsupported("shared records"))
-    }
+    ) -> Result<Option<(u64, JobState)>>;
 }

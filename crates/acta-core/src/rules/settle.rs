@@ -219,7 +219,7 @@ impl<R: Rows> Rules<'_, R> {
                 event_kind = Some(EventKind::Waited);
                 self.change_detail(row, job_state, |detail| detail.wait = Some(signal.clone()))?;
                 if waits::is_for_children(signal.as_str()) {
-                    self.links()?.notify(row)?;
+                    self.rows.links().notify(row)?;
                 }
             }
             (Event::SnoozeNow | Event::SnoozeLater, _) => event_kind = Some(EventKind::Snoozed),

@@ -58,7 +58,7 @@ impl<R: Rows> Rules<'_, R> {
             Some(payload) => format!(r#"{{"signal":"{signal}","payload":{payload}}}"#),
             None => format!(r#"{{"signal":"{signal}","timedOut":true}}"#),
         };
-        self.rows.save_timed_step(row, &StepName::Entry(&number.to_string()).to_string(), &Json::trusted(value), times)
+        self.rows.save_step(row, &StepName::Entry(&number.to_string()).to_string(), &Json::trusted(value), times)
     }
 
     /// Tells a sleeping job's handler that an operator has replaced its deadline. It would otherwise sleep again.
@@ -71,7 +71,7 @@ impl<R: Rows> Rules<'_, R> {
             .map(|name| StepName::parse(name))
             .any(|name| name.is_note() || matches!(name, StepName::UnnamedSleep(_)));
         if has_slept && !steps.contains(&note) {
-            self.rows.save_step(row, &note, &Json::trusted("true"))?;
+            self.rows.save_step(row, &note, &Json::trusted("true"), StepTimes::default())?;
         }
         Ok(())
     }

@@ -37,7 +37,7 @@ impl<R: Rows> Rules<'_, R> {
         self.rows.step_counts(row)?.check_room_for(&spawn.step_name())?;
         let Attributes { depth, metadata, .. } = Attributes::clone(&self.rows.outline(row)?.attributes);
         let depth = (!spawn.detached).then_some(depth.unwrap_or(0) + 1);
-        let earlier = self.links()?.child_count(row)?;
+        let earlier = self.rows.links().child_count(row)?;
         if depth > Some(MAX_DEPTH) {
             let why = format!("is more than the {MAX_DEPTH} allowed; spawn the jobs detached");
             return Err(Error::invalid("depth", &(MAX_DEPTH + 1).to_string(), why));
@@ -83,9 +83,9 @@ impl<R: Rows> Rules<'_, R> {
         let (row, job) = self.find(parent)?;
         if self.rows.step(row, step)?.is_none() {
             let value = Json::trusted(serde_json::to_string(spawned).unwrap_or_default());
-            self.rows.save_timed_step(row, step, &value, StepTimes::saved_by(&job, None, self.now))?;
+            self.rows.save_step(row, step, &value, StepTimes::saved_by(&job, None, self.now))?;
         }
-        self.links()?.index(row..=row, Some(step))
+        self.rows.links().index(row..=row, Some(step))
     }
 }
 

@@ -123,14 +123,14 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Parks the new candidates. Returns `None` if there are more than one transaction can park.
     fn lines(&mut self, names: Option<&[Name]>) -> Result<Option<Lines>> {
-        let (pointer, parks) = (self.policy()?.fair_by.clone().unwrap_or_default(), self.rows.claims_in_rounds());
+        let (pointer, parks) = (self.policy()?.fair_by.clone().unwrap_or_default(), self.rows.parking().is_some());
         let new = self.rows.candidates(self.now, names, if parks { MAX_PARKED } else { usize::MAX })?;
         let key = |(_, state, job): &Candidate| turn_key(&pointer, state.priority, &job.payload);
-        if parks {
-            self.rows.park(&new.iter().map(|job| (job.0, key(job))).collect::<Vec<_>>())?;
+        if let Some(parking) = self.rows.parking() {
+            parking.park(&new.iter().map(|job| (job.0, key(job))).collect::<Vec<_>>())?;
             let bytes: usize = new.iter().map(|(_, _, job)| job.payload.as_str().len()).sum();
             let is_all = new.len() < MAX_PARKED && bytes < MAX_BYTES_PER_CALL;
-            return is_all.then(|| Ok(Lines { numbers: self.rows.parked_lines(names)?, listed: None })).transpose();
+            return is_all.then(|| Ok(Lines { numbers: parking.parked_lines(names)?, listed: None })).transpose();
         }
         let names: BTreeSet<_> = new.iter().map(|(_, _, job)| &job.name).collect();
         let numbers: BTreeMap<_, _> = names.into_iter().zip(0..).collect();
@@ -198,7 +198,7 @@ impl<R: Rows> Rules<'_, R> {
                 let first = jobs.range((*line, from.into(), 0)..(line + 1, String::new(), 0)).next();
                 Ok(first.map(|((_, key, _), _)| key.clone()))
             }
-            None => self.rows.next_parked_key(*line, from),
+            None => self.rows.parking().map_or(Ok(None), |parking| parking.next_parked_key(*line, from)),
         };
         Ok(lines.numbers.iter().map(first).collect::<Result<Vec<_>>>()?.into_iter().flatten().min())
     }
@@ -206,7 +206,10 @@ impl<R: Rows> Rules<'_, R> {
     fn next_in_line(&mut self, lines: &Lines, line: i64, key: &str, after: u64) -> Result<Option<(u64, JobState)>> {
         let Some(jobs) = &lines.listed else {
             let priority = MAX_PRIORITY.saturating_sub(key[1..LEVEL_BYTES].parse().unwrap_or(0));
-            return self.rows.next_parked(self.now, line, key, (priority, after));
+            return self
+                .rows
+                .parking()
+                .map_or(Ok(None), |parking| parking.next_parked(self.now, line, key, (priority, after)));
         };
         Ok(jobs.range((line, key.into(), after + 1)..=(line, key.into(), u64::MAX)).next().map(|(_, job)| job.clone()))
     }

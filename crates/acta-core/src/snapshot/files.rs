@@ -29,20 +29,16 @@ pub trait FileKeeper: FileRows {
 }
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
-    fn files(&mut self) -> Result<&mut dyn FileKeeper> {
-        self.keeper.files().ok_or_else(|| Error::unsupported("attachments"))
-    }
-
     pub(super) fn write_file(&mut self, write: &FileWrite) -> Result<Attachment> {
         let (openness, place) = (self.keeper.common()?.openness, self.keeper.place());
         let job = write.step.job().map(|id| self.job(id)).transpose()?;
         let context = FileContext { place: &place, openness, now: self.clock.now(), job };
-        files::write_file(self.files()?, write, &context)
+        files::write_file(self.keeper.files(), write, &context)
     }
 
     pub(super) fn attachments(&mut self, id: &JobId) -> Result<Vec<Attachment>> {
         let row = self.job(id)?.job.row;
-        self.keeper.files().map_or(Ok(Vec::new()), |keeper| keeper.files_of((id, row))).map(files::in_order)
+        self.keeper.files().files_of((id, row)).map(files::in_order)
     }
 
     pub(super) fn attachment_chunk(&mut self, id: &JobId, file: &AttachmentId, nth: u32) -> Result<Vec<u8>> {
@@ -51,12 +47,12 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     }
 
     pub(super) fn upload_chunk(&mut self, file: &AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        self.files()?.chunk(file, nth)?.ok_or_else(|| Error::not_found("attachment", file.as_str()))
+        self.keeper.files().chunk(file, nth)?.ok_or_else(|| Error::not_found("attachment", file.as_str()))
     }
 
     pub(super) fn jobs_with_attachments(&mut self, namespace: &Namespace) -> Result<Vec<JobId>> {
         let (mut ids, loaded) = (Vec::new(), self.find(namespace)?);
-        let Some(keeper) = self.keeper.files() else { return Ok(ids) };
+        let keeper = self.keeper.files();
         for job in loaded.into_iter().flat_map(|loaded| loaded.into_contents().jobs.into_values()) {
             if !keeper.files_of((&job.identity.id, job.row))?.is_empty() {
                 ids.push(job.identity.id);
@@ -71,7 +67,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         for job in contents.jobs.range(before.last_number + 1..).map(|(_, job)| job) {
             let uploads = &job.identity.attributes.attachments;
             if !uploads.is_empty() {
-                let inputs = files::take_inputs(self.files()?, &contents.queue.namespace, uploads, now)?;
+                let inputs = files::take_inputs(self.keeper.files(), &contents.queue.namespace, uploads, now)?;
                 taken.extend(inputs.into_iter().map(|file| (file, (&job.identity.id, job.row))));
             }
         }
@@ -79,17 +75,17 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         if let Some(pair) = taken.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             return Err(files::unusable(&pair[0].0.attachment.id));
         }
-        taken.into_iter().try_for_each(|(file, job)| self.files()?.save_file(&file, Some(job)))
+        taken.into_iter().try_for_each(|(file, job)| self.keeper.files().save_file(&file, Some(job)))
     }
 
     pub(super) fn doubt_files(&mut self, job: &JobId) -> Result<()> {
-        self.keeper.files().map_or(Ok(()), |keeper| keeper.doubt(job))
+        self.keeper.files().doubt(job)
     }
 
     /// The doubtful files that a purge can resolve now, each with the job that must exist for the file to be kept.
     pub(super) fn decidable_files(&mut self) -> Result<Vec<(AttachmentId, Option<JobId>)>> {
         let now = self.clock.now();
-        let doubtful = self.keeper.files().map_or(Ok(Vec::new()), FileKeeper::doubtful)?.into_iter();
+        let doubtful = self.keeper.files().doubtful()?.into_iter();
         let decidable = doubtful.filter(|(_, file, _)| file.as_ref().and_then(|file| file.expires_at) <= Some(now));
         Ok(decidable.map(|(id, _, job)| (id, job)).collect())
     }
@@ -102,7 +98,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
                 Some(Err(error)) if !error.is_not_found() => return Err(error),
                 found => !matches!(found, Some(Ok(_))),
             };
-            self.files()?.resolve(id, is_unwanted)?;
+            self.keeper.files().resolve(id, is_unwanted)?;
         }
         Ok(decidable.len() > MAX_PURGED)
     }

@@ -84,18 +84,14 @@ impl SnapshotBackend for Memory {
         Ok(self.vitals.get(namespace).cloned().unwrap_or_default())
     }
 
-    fn save_vitals(&mut self, namespace: &Namespace, vitals: Vitals) -> Result<()> {
-        self.vitals.insert(namespace.clone(), vitals);
-        Ok(())
-    }
-
     fn measures(&mut self, namespace: &Namespace) -> Result<MeasuresByMinute> {
         Ok(self.measures.get(namespace).cloned().unwrap_or_default())
     }
 
     fn save_stats(&mut self, namespace: &Namespace, vitals: Vitals, measures: MeasuresByMinute) -> Result<()> {
         self.measures.insert(namespace.clone(), measures);
-        self.save_vitals(namespace, vitals)
+        self.vitals.insert(namespace.clone(), vitals);
+        Ok(())
     }
 
     fn remove(&mut self, namespace: &Namespace) -> Result<()> {
@@ -121,8 +117,8 @@ impl SnapshotBackend for Memory {
         Ok(())
     }
 
-    fn files(&mut self) -> Option<&mut dyn FileKeeper> {
-        Some(&mut self.files)
+    fn files(&mut self) -> &mut dyn FileKeeper {
+        &mut self.files
     }
 
     fn place(&self) -> String {

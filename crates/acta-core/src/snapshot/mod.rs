@@ -17,13 +17,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::interface::{
-    Beat, Changes, Claim, ClaimAnswer, ClaimOptions, Common, Contents, Define, Finding, Found, Heartbeats, Hold,
-    JobQuery, LaneFilter, Life, LifeParts, Operated, Operation, Overview, Page, QueueFilter, Report, Reported,
-    SettleAnswer, Wave, page_bytes,
+    Beat, Changes, Common, Contents, Finding, Found, Heartbeats, Hold, JobQuery, LaneFilter, Life, LifeParts, Operated,
+    Operation, Overview, Page, QueueFilter, Report, Reported, SettleAnswer, Wave, page_bytes,
 };
 use crate::memory::MemoryQueue;
 use crate::model::{
-    Entry, Identity, LaneView, MAX_BYTES_PER_CALL, MeasuresByMinute, Period, Queue, QueueSettings, Vitals,
+    Definition, Identity, LaneView, MAX_BYTES_PER_CALL, MeasuresByMinute, Period, Queue, QueueSettings, Vitals,
     failure_queue,
 };
 use crate::rules::{Rows, Rules};
@@ -58,16 +57,10 @@ pub trait SnapshotBackend {
     }
     /// Loads a namespace's workers and throughput buckets.
     fn vitals(&mut self, namespace: &Namespace) -> Result<Vitals>;
-    /// Saves workers and throughput buckets. A power failure may lose them but must not affect other data.
-    fn save_vitals(&mut self, namespace: &Namespace, vitals: Vitals) -> Result<()>;
-    /// Loads a namespace's measures. By default none are kept.
-    fn measures(&mut self, _namespace: &Namespace) -> Result<MeasuresByMinute> {
-        Ok(MeasuresByMinute::new())
-    }
-    /// Like [`SnapshotBackend::save_vitals`], and replaces the measures too.
-    fn save_stats(&mut self, namespace: &Namespace, vitals: Vitals, _measures: MeasuresByMinute) -> Result<()> {
-        self.save_vitals(namespace, vitals)
-    }
+    /// Loads a namespace's measures.
+    fn measures(&mut self, namespace: &Namespace) -> Result<MeasuresByMinute>;
+    /// Saves workers, throughput buckets and measures. A power failure may lose them but must not affect other data.
+    fn save_stats(&mut self, namespace: &Namespace, vitals: Vitals, measures: MeasuresByMinute) -> Result<()>;
     /// The ledger-wide data shared by all namespaces.
     fn common(&mut self) -> Result<Common>;
     /// [`SnapshotBackend::common`], without a copy if the backend has it in memory.
@@ -89,26 +82,15 @@ pub trait SnapshotBackend {
         self.save_common(&common)
     }
     /// Deletes a queue and its statistics.
-    fn remove(&mut self, _namespace: &Namespace) -> Result<()> {
-        Err(Error::unsupported("deleting queues"))
-    }
+    fn remove(&mut self, namespace: &Namespace) -> Result<()>;
     /// A job's whole log; empty if it has none.
-    fn log(&mut self, _id: &JobId) -> Result<String> {
-        Ok(String::new())
-    }
+    fn log(&mut self, id: &JobId) -> Result<String>;
     /// Appends as much of `text` as the log has room for.
-    fn append_log(&mut self, _id: &JobId, _text: &str) -> Result<()> {
-        Err(Error::unsupported("logs"))
-    }
+    fn append_log(&mut self, id: &JobId, text: &str) -> Result<()>;
     /// Deletes a job's log, if it has one.
-    fn remove_log(&mut self, _id: &JobId) -> Result<()> {
-        Ok(())
-    }
-    /// The storage of attachments, if the backend supports them.
-    #[doc(hidden)]
-    fn files(&mut self) -> Option<&mut dyn FileKeeper> {
-        None
-    }
+    fn remove_log(&mut self, id: &JobId) -> Result<()>;
+    /// The storage of attachments.
+    fn files(&mut self) -> &mut dyn FileKeeper;
 }
 
 /// The operations of a ledger over a [`SnapshotBackend`].
@@ -262,19 +244,9 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.run(loaded, is_new, operation)
     }
 
-    /// [`crate::Store::claim`].
-    pub fn claim(&mut self, claim: &Claim) -> Result<ClaimAnswer> {
-        Ok(self.exchange(&claim.empty_wave(), claim)?.1)
-    }
-
     /// [`crate::Store::settle`].
     pub fn settle(&mut self, wave: &Wave) -> Result<Vec<Result<SettleAnswer>>> {
         self.on(&wave.namespace, |rules| rules.settle(&wave.settlements))
-    }
-
-    /// [`crate::Store::exchange`].
-    pub fn exchange(&mut self, wave: &Wave, claim: &Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.exchange_with(wave, claim, &ClaimOptions::default())
     }
 
     /// [`crate::Store::heartbeat`].
@@ -304,11 +276,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     }
 
     /// [`crate::Store::recover`].
-    pub fn recover(&mut self, namespace: &Namespace) -> Result<usize> {
-        self.recover_with(namespace, &crate::interface::Contact::unbroken())
-    }
-
-    fn recover_with(&mut self, namespace: &Namespace, contact: &crate::interface::Contact) -> Result<usize> {
+    fn recover(&mut self, namespace: &Namespace, contact: &crate::interface::Contact) -> Result<usize> {
         self.on_linked(namespace, (false, false), |rules| Ok(rules.with_contact(contact).recover()?.len()))
     }
 
@@ -354,25 +322,15 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     }
 
     /// [`crate::Store::define`].
-    pub fn define(&mut self, define: Define) -> Result<()> {
-        define.check()?;
-        match define {
-            Define::Job(definition) => {
-                let mut common = self.keeper.common()?;
-                common.openness.check(self.keeper.place())?;
-                common.define(definition)?;
-                self.keeper.save_common(&common)
-            }
-            Define::Queue(namespace, settings) => {
-                let (mut loaded, _) = self.find_or_new(&namespace)?;
-                loaded.common().openness.check(self.keeper.place())?;
-                loaded.set_settings(settings);
-                self.keeper.save(loaded.into_contents())
-            }
-        }
+    fn define(&mut self, definition: Definition) -> Result<()> {
+        definition.check()?;
+        let mut common = self.keeper.common()?;
+        common.openness.check(self.keeper.place())?;
+        common.define(definition)?;
+        self.keeper.save_common(&common)
     }
 
-    /// [`crate::Store::job`].
+    /// [`crate::Store::find_job`].
     pub fn job(&mut self, id: &JobId) -> Result<Found> {
         let loaded = self.locate(id)?;
         let namespace = loaded.queue().namespace.clone();
@@ -389,14 +347,6 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let answer = verb(&mut Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()))?;
         self.keeper.put_back(loaded.into_contents());
         Ok(answer)
-    }
-
-    /// [`crate::Store::key_holder`].
-    pub fn key_holder(&mut self, namespace: &Namespace, key: &Label) -> Result<Option<JobId>> {
-        match self.find(namespace)? {
-            None => Ok(None),
-            Some(loaded) => self.query(loaded, |rules| rules.key_holder(key)),
-        }
     }
 
     pub(crate) fn search(&mut self, query: &JobQuery) -> Result<Page> {
@@ -440,21 +390,6 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         page.jobs.retain(|found| last.is_none_or(|last| rank(found.job.row) <= rank(last)));
         page.next = last;
         Ok(page)
-    }
-
-    /// [`crate::Store::history`].
-    pub fn history(&mut self, id: &JobId) -> Result<Vec<Entry>> {
-        let loaded = self.locate(id)?;
-        let row = loaded.job(id).map_or(0, |job| job.row);
-        let history = loaded.history(row).cloned().collect();
-        self.keeper.put_back(loaded.into_contents());
-        Ok(history)
-    }
-
-    /// [`crate::Store::steps`].
-    pub fn steps(&mut self, id: &JobId) -> Result<Vec<(String, Json)>> {
-        let loaded = self.locate(id)?;
-        self.query(loaded, |rules| rules.steps(id))
     }
 
     pub(crate) fn life(&mut self, id: &JobId, parts: LifeParts) -> Result<Life> {

@@ -9,7 +9,7 @@ use crate::rules::{Rows as _, Rules};
 use crate::value::{Result, Timestamp};
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
-    pub(super) fn exchange_with(
+    pub(super) fn exchange(
         &mut self,
         wave: &Wave,
         claim: &Claim,

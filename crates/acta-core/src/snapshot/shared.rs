@@ -6,15 +6,16 @@ use std::path::PathBuf;
 use async_trait::async_trait;
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::interface::{
-    Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Define, Delivered, Enqueued, ExportChunk, Finding, Found,
-    Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life, LifeParts, LinkPage, LinkQuery, Mark, Operated, Operation,
-    Overview, Page, QueueFilter, Record, Report, Reported, SettleAnswer, Spawn, Spawned, Store, Wave,
-};
+use crate::interface::parts::{PartReceiver, PartSender};
+use crate::interface::scan::{Sieve, Sifted};
+#[allow(clippy::wildcard_imports, reason = "the calls use every type of the interface")]
+use crate::interface::*;
 use crate::model::{
-    ChildCounts, Diagnosis, Entry, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, Period, QueueConfig, Trend,
+    ChildCounts, Definition, Diagnosis, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, Period, QueueConfig, Trend,
 };
-use crate::value::{Format, JobId, Json, Label, Namespace, Result, Timestamp};
+use crate::value::{
+    Attachment, AttachmentId, Format, JobId, Json, Label, Namespace, Result, State, Timestamp, if_found,
+};
 
 /// The access that an operation needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,16 +66,8 @@ async fn read<S: Shared, T: Send + 'static>(
 #[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
 #[async_trait]
 impl<S: Shared> Store for S {
-    async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        change(self, move |store| store.claim(&claim)).await
-    }
-
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
         self.run(Access::Change, move |store| store.settle(&wave)).await
-    }
-
-    async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        change(self, move |store| store.exchange(&wave, &claim)).await
     }
 
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
@@ -93,31 +86,12 @@ impl<S: Shared> Store for S {
         change(self, move |store| store.hold(&hold)).await
     }
 
-    async fn recover(&self, namespace: Namespace) -> Result<usize> {
-        change(self, move |store| store.recover(&namespace)).await
-    }
-
-    async fn recover_with(&self, namespace: Namespace, contact: crate::interface::Contact) -> Result<usize> {
-        change(self, move |store| store.recover_with(&namespace, &contact)).await
-    }
-
     async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {
         change(self, move |store| store.prune(&namespace, limit)).await
     }
 
-    async fn define(&self, define: Define) -> Result<()> {
-        change(self, move |store| store.define(define)).await
-    }
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
         Shared::changed(self, namespace, seen).await
-    }
-
-    async fn job(&self, id: JobId) -> Result<Found> {
-        read(self, move |store| store.job(&id)).await
-    }
-
-    async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>> {
-        read(self, move |store| store.key_holder(&namespace, &key)).await
     }
 
     async fn newest_by_key(&self, queue: Namespace, keys: Vec<(Label, Option<u64>)>) -> Result<Vec<Option<Identity>>> {
@@ -128,32 +102,12 @@ impl<S: Shared> Store for S {
         read(self, move |store| store.keys_after(&queue, &after, limit)).await
     }
 
-    async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
-        read(self, move |store| store.history(&id)).await
-    }
-
-    async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
-        read(self, move |store| store.steps(&id)).await
-    }
-
-    async fn life(&self, id: JobId, parts: LifeParts) -> Result<Life> {
-        read(self, move |store| store.life(&id, parts)).await
-    }
-
     async fn lanes(&self, filter: LaneFilter) -> Result<Vec<LaneView>> {
         read(self, move |store| store.lanes(&filter)).await
     }
 
     async fn queues(&self, filter: QueueFilter) -> Result<Overview> {
         read(self, move |store| store.queues(&filter)).await
-    }
-
-    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
-        read(self, move |store| store.export(namespace.as_ref())).await
-    }
-
-    async fn import(&self, chunk: ExportChunk) -> Result<()> {
-        change(self, move |store| store.import(chunk)).await
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {
@@ -170,18 +124,6 @@ impl<S: Shared> Store for S {
 
     async fn search(&self, query: JobQuery) -> Result<Page> {
         read(self, move |store| store.search(&query)).await
-    }
-
-    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        change(self, move |store| store.add(&batch)).await
-    }
-
-    async fn add_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
-        change(self, move |store| {
-            let is_held = record.is_among(&store.records(&record.kind, Some(&record.key))?);
-            if is_held { store.add(&batch) } else { Ok(Vec::new()) }
-        })
-        .await
     }
 
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
@@ -255,25 +197,6 @@ impl<S: Shared> Store for S {
         change(self, move |store| store.swap_record(expected.as_ref(), record)).await
     }
 
-    async fn exchange_once(
-        &self,
-        wave: Wave,
-        claim: Claim,
-        key: String,
-    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.exchange_with(Some(wave), claim, ClaimOptions::new(Some(key), false)).await
-    }
-
-    async fn exchange_with(
-        &self,
-        wave: Option<Wave>,
-        claim: Claim,
-        options: ClaimOptions,
-    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        change(self, move |store| store.exchange_with(&wave.unwrap_or_else(|| claim.empty_wave()), &claim, &options))
-            .await
-    }
-
     async fn key_records(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Option<KeyRecord>>> {
         read(self, move |store| {
             let queue = store.load(&namespace)?;
@@ -314,20 +237,12 @@ impl<S: Shared> Store for S {
         read(self, move |store| store.trends(only, minutes)).await
     }
 
-    async fn write_file(&self, write: crate::interface::FileWrite) -> Result<crate::value::Attachment> {
+    async fn write_file(&self, write: FileWrite) -> Result<Attachment> {
         self.run(Access::Change, move |store| store.write_file(&write)).await
     }
 
-    async fn attachments(&self, id: JobId) -> Result<Vec<crate::value::Attachment>> {
+    async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
         read(self, move |store| store.attachments(&id)).await
-    }
-
-    async fn attachment_chunk(&self, id: JobId, file: crate::value::AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        read(self, move |store| store.attachment_chunk(&id, &file, nth)).await
-    }
-
-    async fn upload_chunk(&self, file: crate::value::AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        read(self, move |store| store.upload_chunk(&file, nth)).await
     }
 
     async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
@@ -343,20 +258,145 @@ impl<S: Shared> Store for S {
         change(self, move |store| store.spawn(&spawn)).await
     }
 
-    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
-        read(self, move |store| store.links(&query)).await
-    }
-
-    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
-        read(self, move |store| store.child_counts(&id, first)).await
-    }
-
     async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
         read(self, SnapshotStore::cancelled_dependents).await
     }
 
     async fn notified_queues(&self) -> Result<Vec<Namespace>> {
         read(self, SnapshotStore::notified_queues).await
+    }
+
+    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+        change(self, move |store| {
+            if let Some(record) = &batch.only_if
+                && !record.is_among(&store.records(&record.kind, Some(&record.key))?)
+            {
+                return Ok(Vec::new());
+            }
+            store.add(&batch)
+        })
+        .await
+    }
+
+    async fn add_request(&self, batch: JobBatch, key: RequestKey) -> Result<Vec<Delivered>> {
+        request::record_then_add(self, batch, key).await
+    }
+
+    async fn exchange(
+        &self,
+        wave: Option<Wave>,
+        claim: Claim,
+        options: ClaimOptions,
+    ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
+        change(self, move |store| store.exchange(&wave.unwrap_or_else(|| claim.empty_wave()), &claim, &options)).await
+    }
+
+    async fn outlooks(&self, claims: Vec<(Claim, ClaimOptions)>) -> Result<Vec<Outlook>> {
+        derived::outlooks(self, claims).await
+    }
+
+    async fn recover(&self, namespace: Namespace, contact: Contact) -> Result<usize> {
+        change(self, move |store| store.recover(&namespace, &contact)).await
+    }
+
+    async fn define(&self, definition: Definition) -> Result<()> {
+        change(self, move |store| store.define(definition)).await
+    }
+
+    async fn find_job(&self, id: JobId, _payloads: bool) -> Result<Found> {
+        read(self, move |store| store.job(&id)).await
+    }
+
+    async fn lives(&self, ids: Vec<JobId>, parts: LifeParts) -> Result<Vec<Option<Life>>> {
+        derived::each(ids, |id| read(self, move |store| store.life(&id, parts))).await
+    }
+
+    async fn find_steps(&self, _: JobId, _: StepQuery) -> Result<Option<Vec<FoundStep>>> {
+        Ok(None)
+    }
+
+    async fn transactions(&self, _: Vec<i64>) -> Result<Vec<TransactionStatus>> {
+        Err(derived::unknown_transaction())
+    }
+
+    async fn link_pages(&self, queries: Vec<LinkQuery>) -> Result<Vec<Option<LinkPage>>> {
+        derived::each(queries, |query| read(self, move |store| store.links(&query))).await
+    }
+
+    async fn links_ahead(&self, _: JobId, _: usize) -> Result<Vec<Link>> {
+        Ok(Vec::new())
+    }
+
+    async fn count_children(&self, ids: Vec<JobId>, first: Option<u64>) -> Result<Vec<Option<ChildCounts>>> {
+        derived::each(ids, |id| read(self, move |store| store.child_counts(&id, first))).await
+    }
+
+    async fn file_chunk(&self, job: Option<JobId>, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        read(self, move |store| match job {
+            Some(id) => store.attachment_chunk(&id, &file, nth),
+            None => store.upload_chunk(&file, nth),
+        })
+        .await
+    }
+
+    async fn sift(&self, query: JobQuery, _: Sieve) -> Result<Sifted> {
+        derived::sift(self, query).await
+    }
+
+    async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {
+        failures::by_search(self, &queues, after).await
+    }
+
+    async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
+        let mut jobs = Vec::new();
+        for queue in &queues {
+            let query = JobQuery::new().queue(queue).state(State::Ready).oldest_first().limit(limit);
+            jobs.extend(if_found(self.search(query.without_payloads()).await.map(|page| page.jobs))?);
+        }
+        Ok(jobs)
+    }
+
+    async fn existing(&self, queues: Vec<Namespace>) -> Result<Vec<bool>> {
+        derived::existing(self, queues).await
+    }
+
+    async fn record_page(&self, query: RecordQuery) -> Result<Vec<Record>> {
+        Ok(query.select(self.records(query.kind.name().into(), None).await?))
+    }
+
+    /// A file is replaced as a whole, so it keeps no remains.
+    async fn wipe_deleted(&self) -> Result<()> {
+        Ok(())
+    }
+
+    async fn due_queues(&self, among: Option<Vec<Namespace>>) -> Result<Vec<Result<Namespace>>> {
+        if let Some(queues) = among {
+            return Ok(queues.into_iter().map(Ok).collect());
+        }
+        let Overview { queues, unreadable, .. } = self.queues(QueueFilter::default()).await?;
+        Ok(unreadable.into_iter().map(Err).chain(queues.into_iter().map(|(queue, _)| Ok(queue.namespace))).collect())
+    }
+
+    async fn database_time(&self) -> Result<Option<Timestamp>> {
+        Ok(None)
+    }
+
+    async fn common(&self) -> Result<Common> {
+        read(self, |store| store.keeper.common()).await
+    }
+
+    async fn export(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
+        let contents = read(self, move |store| Ok(store.load(&namespace)?.into_contents())).await?;
+        parts.send(Some(contents)).await?;
+        parts.send(None).await
+    }
+
+    async fn import(&self, common: Common, parts: Option<PartReceiver>) -> Result<()> {
+        let contents = match parts {
+            Some(parts) => Some(parts.collect().await?),
+            None => None,
+        };
+        change(self, move |store| store.import(common, contents)).await
     }
 
     fn is_parallel(&self) -> bool {

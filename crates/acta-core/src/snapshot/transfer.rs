@@ -3,29 +3,18 @@
 use std::path::Path;
 
 use super::{SnapshotBackend, SnapshotStore};
-use crate::interface::{Common, CopyPreconditions, ExportChunk, Finding, Mark};
-use crate::value::{Namespace, Result};
+use crate::interface::{Common, Contents, CopyPreconditions, Finding, Mark};
+use crate::value::Result;
 
 impl<K: SnapshotBackend> SnapshotStore<K> {
-    /// [`crate::Store::export`].
-    pub fn export(&mut self, namespace: Option<&Namespace>) -> Result<ExportChunk> {
-        let Some(namespace) = namespace else {
-            return Ok(ExportChunk { common: self.keeper.common()?, contents: None });
-        };
-        let loaded = self.load(namespace)?;
-        let common = loaded.common().clone();
-        Ok(ExportChunk { common, contents: Some(loaded.into_contents()) })
-    }
-
     /// [`crate::Store::import`].
-    pub fn import(&mut self, parcel: ExportChunk) -> Result<()> {
+    pub fn import(&mut self, mut common: Common, contents: Option<Contents>) -> Result<()> {
         let Common { openness, format, .. } = self.keeper.common()?;
         openness.check_arriving(self.keeper.place())?;
-        let mut common: Common = parcel.common;
         (common.openness, common.format) = (openness, format);
         // Save the counter first: skipping a number is harmless, but reusing one is not.
         self.keeper.save_common(&common)?;
-        match parcel.contents {
+        match contents {
             Some(contents) if self.find(&contents.queue.namespace)?.is_none() => {
                 let namespace = contents.queue.namespace.clone();
                 self.keeper.save(contents)?;

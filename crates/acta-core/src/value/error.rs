@@ -191,7 +191,7 @@ impl Error {
         Self::NotFound { what, given: shortened(given) }
     }
 
-    /// A stable name for a cause that the variant does not tell: `outcome-unknown`, `queue-full`, `unsupported` or
+    /// A stable name for a cause that the variant does not tell: `outcome-unknown`, `queue-full` or
     /// `missing-key`. Later releases may add others.
     pub fn code(&self) -> Option<&'static str> {
         match self.root() {
@@ -253,20 +253,6 @@ impl Error {
     /// Creates an [`Error::Forbidden`]: the caller's token does not allow the call.
     pub fn forbidden(why: impl Into<String>) -> Self {
         Self::Forbidden { why: why.into() }
-    }
-
-    /// The error for a method that a custom store does not implement.
-    pub(crate) fn unsupported(what: &str) -> Self {
-        Self::Misconfigured {
-            place: "the store".into(),
-            why: format!("does not support {what}"),
-            code: Some("unsupported"),
-        }
-    }
-
-    /// Whether a store lacks the method that was called.
-    pub fn is_unsupported(&self) -> bool {
-        self.code() == Some("unsupported")
     }
 
     /// Creates an [`Error::Misconfigured`]: the database at `place` is not set up for the call.
@@ -407,27 +393,9 @@ pub fn check_length(what: &'static str, text: &str, most: usize) -> Result<()> {
     Err(Error::invalid(what, text, format!("has {} bytes, more than the {most} allowed", text.len())))
 }
 
-/// The store's result, or the default value if the store lacks the method. Use it only for data that is displayed,
-/// never for data that is copied or that a decision depends on.
-pub fn if_supported<T: Default>(answer: Result<T>) -> Result<T> {
-    answer.or_else(|error| if error.is_unsupported() { Ok(T::default()) } else { Err(error) })
-}
-
 /// Replaces the error for something that does not exist with an empty answer.
 pub fn if_found<T: Default>(answer: Result<T>) -> Result<T> {
     answer.or_else(|error| if error.is_not_found() { Ok(T::default()) } else { Err(error) })
-}
-
-/// The answer for each item in turn, which is empty for one that does not exist.
-pub(crate) async fn each_if_found<I, T: Default, F: Future<Output = Result<T>>>(
-    items: Vec<I>,
-    read: impl Fn(I) -> F,
-) -> Result<Vec<T>> {
-    let mut answers = Vec::with_capacity(items.len());
-    for item in items {
-        answers.push(if_found(read(item).await)?);
-    }
-    Ok(answers)
 }
 
 #[cfg(test)]

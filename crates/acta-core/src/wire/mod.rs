@@ -124,7 +124,7 @@ macro_rules! wire_by_serde {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! wire_structs {
-    ($($type:ident { $($field:ident),+ $(,)? $(; $local:ident)? })+) => {$(
+    ($($type:ident { $($field:ident),+ $(,)? $(; $($local:ident),+)? })+) => {$(
         impl $crate::internal::wire::Wire for $type {
             fn encode(&self, out: &mut String) {
                 $crate::internal::wire::Object::new(out)$(.field(stringify!($field), &self.$field))+.end();
@@ -132,7 +132,7 @@ macro_rules! wire_structs {
 
             fn decode(text: &str) -> $crate::Result<Self> {
                 let fields = $crate::internal::wire::Fields::of(text)?;
-                Ok(Self { $($field: fields.get(stringify!($field))?,)+ $($local: Default::default())? })
+                Ok(Self { $($field: fields.get(stringify!($field))?,)+ $($($local: Default::default()),+)? })
             }
 
             fn dependencies(&self) -> usize {

@@ -8,7 +8,7 @@ use acta::internal::timeline::Timeline;
 use acta::ops::{Amendment, Attachment, Cause, CauseCode, Import, JobAction, JobView, Restart, SummaryOptions};
 use acta_core::internal::life::LifeParts;
 use acta_core::internal::steps::{CallId, StepName};
-use acta_core::internal::{Cut, has_history, if_supported, step_titles, waits};
+use acta_core::internal::{Cut, has_history, step_titles, waits};
 use acta_core::store::{Action, Found};
 use acta_core::workflow::{DEPENDENCY_FAILED, PARENT_CANCELLED};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
@@ -220,7 +220,7 @@ pub(super) async fn show(
     let life = app.ledger.jobs().life(id, LifeParts::All).await?;
     let (phases, timeline) = (phases(&job, &life, app.now()), Timeline::new(&job, &life, MAX_HISTORY, false));
     let steps = life.steps.into_iter().map(|step| (step.name, step.value)).collect();
-    let attachments = if_supported(app.ledger.jobs().attachments(id).await)?;
+    let attachments = app.ledger.jobs().attachments(id).await?;
     let path = format!("/jobs/{}", encode(id.as_str()));
     let graph = app.ledger.jobs().graph(id, |queue| page.sees(queue)).await?;
     let children = match graph.nodes.iter().find(|node| node.id == *id).and_then(|node| node.children) {

@@ -373,8 +373,8 @@ impl SnapshotBackend for Files {
         disk::remove(&logs::path(&self.root, id))
     }
 
-    fn files(&mut self) -> Option<&mut dyn acta_core::snapshot::FileKeeper> {
-        Some(self)
+    fn files(&mut self) -> &mut dyn acta_core::snapshot::FileKeeper {
+        self
     }
 
     /// A write needs room for a second copy of its queue's file.
@@ -432,11 +432,6 @@ impl SnapshotBackend for Files {
 
     fn measures(&mut self, namespace: &Namespace) -> Result<MeasuresByMinute> {
         Ok(self.stats(namespace)?.map(|(_, measures)| measures.clone()).unwrap_or_default())
-    }
-
-    fn save_vitals(&mut self, namespace: &Namespace, vitals: Vitals) -> Result<()> {
-        let measures = self.measures(namespace)?;
-        self.save_stats(namespace, vitals, measures)
     }
 
     fn save_stats(&mut self, namespace: &Namespace, vitals: Vitals, measures: MeasuresByMinute) -> Result<()> {

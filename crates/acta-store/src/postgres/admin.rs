@@ -8,8 +8,8 @@ use acta_core::Rules;
 use acta_core::internal::sharing::{self, Change, Plan};
 use acta_core::internal::{join_config, split_config, unknown};
 use acta_core::rows::Queue;
-use acta_core::store::{Action, Amendment, Define, Hold, Operated};
-use acta_core::{Clock, Error, Format, Namespace, Result, SystemClock};
+use acta_core::store::{Action, Amendment, Hold, Operated};
+use acta_core::{Clock, Definition, Error, Format, Namespace, Result, SystemClock};
 
 use super::PostgresStore;
 use super::codec::{self, get};
@@ -70,22 +70,16 @@ impl PostgresStore {
         .await
     }
 
-    pub(super) async fn define_one(&self, define: Define) -> Result<()> {
+    pub(super) async fn define_one(&self, wanted: Definition) -> Result<()> {
         // Every worker registers all its definitions as it starts, and most have not changed.
-        if let Define::Job(wanted) = &define {
-            let row = self.look_up_one(Call::Other, statement!("definitions"), "", wanted.name.to_string()).await?;
-            if get(&row, 1)?
-                && definition(self.db.place(), &row).is_ok_and(|(_, stored)| stored.as_ref() == Some(wanted))
-            {
-                return Ok(());
-            }
+        let row = self.look_up_one(Call::Other, statement!("definitions"), "", wanted.name.to_string()).await?;
+        if get(&row, 1)? && definition(self.db.place(), &row).is_ok_and(|(_, stored)| stored.as_ref() == Some(&wanted))
+        {
+            return Ok(());
         }
         self.write(move |session| {
             session.defer(statement!("begin"), &[])?;
-            match &define {
-                Define::Job(definition) => session.define(definition),
-                Define::Queue(namespace, settings) => session.configure(namespace, settings).map(|_| ()),
-            }
+            session.define(&wanted)
         })
         .await
     }

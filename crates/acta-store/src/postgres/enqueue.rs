@@ -91,7 +91,6 @@ impl PostgresStore {
     }
 
     pub(super) async fn enqueue_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
-        batch.check()?;
         let (mut randoms, queue, now) = (self.randoms().await, batch.namespace.clone(), self.given_now());
         let jobs = NewJobs::of(&batch, self.stems(&mut randoms, &queue, batch.jobs.len()), now)?;
         let add = move |session: &Session| {

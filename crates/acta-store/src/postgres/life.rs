@@ -1,8 +1,7 @@
 //! Reads a job's history and steps.
 
-use acta_core::internal::if_found;
 use acta_core::internal::life::{FoundStep, Life, LifeParts, MAX_PAUSES, StepQuery, TransactionStatus};
-use acta_core::{JobId, Json, Result};
+use acta_core::{JobId, Result};
 use tokio_postgres::Row;
 
 use super::codec::{self, get};
@@ -31,14 +30,6 @@ pub(super) fn life(session: &Session, id: &JobId, parts: LifeParts) -> Result<Li
         life.steps = rows.iter().map(codec::step).collect::<Result<_>>()?;
     }
     Ok(life)
-}
-
-pub(super) fn journals(session: &Session, ids: &[JobId]) -> Result<Vec<Vec<(String, Json)>>> {
-    let journal = |id: &JobId| {
-        let rows = session.all(statement!("steps"), params![locate(session, id)?.1 => INT8, true => BOOL])?;
-        rows.iter().map(|row| codec::step(row).map(|step| (step.name, step.value))).collect()
-    };
-    session.in_lockstep(ids, ids.len().max(1), |id| if_found(journal(id)))
 }
 
 pub(super) fn find_steps(session: &Session, id: &JobId, query: &StepQuery) -> Result<Vec<FoundStep>> {

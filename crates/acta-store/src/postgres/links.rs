@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use acta_core::internal::if_found;
 use acta_core::internal::links::{EndedWaiter, Links, MAX_LISTED_DEPENDENTS, OpenFailure, Peer};
 use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
 use acta_core::{Error, JobId, Json, Label, Namespace, Result};
@@ -18,9 +17,6 @@ use super::rows::known::KnownLinks;
 use super::rows::{PgRows, most};
 use super::session::{Session, params, statement};
 use crate::links;
-
-/// How many jobs' links are read together.
-const JOBS_AT_ONCE: usize = 200;
 
 impl PostgresStore {
     pub(super) async fn spawn_children(&self, spawn: Spawn) -> Result<Spawned> {
@@ -77,10 +73,6 @@ fn page_of(session: &Session, query: &LinkQuery, rows: &[Row]) -> Result<LinkPag
     links::page(&mut Indexes(session), query, rows.iter().map(read).collect::<Result<_>>()?)
 }
 
-pub(super) fn pages(session: &Session, queries: &[LinkQuery]) -> Result<Vec<LinkPage>> {
-    session.in_lockstep(queries, JOBS_AT_ONCE, |query| if_found(page(session, query)))
-}
-
 pub(super) fn child_counts(session: &Session, id: &JobId, first: Option<u64>) -> Result<ChildCounts> {
     let ((_, job), last) = (locate(session, id)?, links::last_position(first));
     counts_in(&session.last(statement!("child_counts"), params![job => INT8, last => INT8])?)
@@ -88,10 +80,6 @@ pub(super) fn child_counts(session: &Session, id: &JobId, first: Option<u64>) ->
 
 fn counts_in(rows: &[Row]) -> Result<ChildCounts> {
     rows.iter().map(|row| Ok((LinkStatus::from_code(get(row, 0)?), codec::number(row, 1)?))).collect()
-}
-
-pub(super) fn child_counts_of(session: &Session, ids: &[JobId]) -> Result<Vec<ChildCounts>> {
-    session.in_lockstep(ids, JOBS_AT_ONCE, |id| if_found(child_counts(session, id, None)))
 }
 
 /// Adds the children, and also returns whether the spawn is new rather than a repeat.
@@ -147,7 +135,7 @@ fn id_in(row: &Row) -> Result<JobId> {
 }
 
 /// The error for an operation that only the SQL functions implement.
-fn in_sql<T>() -> Result<T> {
+pub(super) fn in_sql<T>() -> Result<T> {
     Err(Error::conflict("the rules cannot do this on PostgreSQL, where a SQL function does it"))
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use acta_core::internal::if_found;
 use acta_core::{Error, Result};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -16,6 +17,8 @@ use super::session::Session;
 /// The most rounds in lockstep. Each round repeats the work of the reads, so the reads that need more rounds continue
 /// one at a time. They still share answers.
 const MAX_ROUNDS: usize = 16;
+/// How many jobs are read together.
+const JOBS_AT_ONCE: usize = 200;
 
 /// A statement and its parameters.
 type Question = (String, Vec<(Encoded, Type)>);
@@ -54,6 +57,15 @@ impl Answers {
 }
 
 impl Session {
+    /// The result of `read` for each item, or `None` if its job is missing. Several items are read in lockstep.
+    pub(super) fn for_each_job<I, T>(&self, items: &[I], read: impl Fn(&I) -> Result<T>) -> Result<Vec<Option<T>>> {
+        let read = |item: &I| if_found(read(item).map(Some));
+        match items {
+            [only] => Ok(vec![read(only)?]),
+            _ => self.in_lockstep(items, JOBS_AT_ONCE, read),
+        }
+    }
+
     /// The result of `read` for each item, `width` at a time. A read runs several times, so it must change nothing.
     /// Only the statements that go through [`Session::all`], directly or not, share round trips.
     pub(super) fn in_lockstep<I, T>(

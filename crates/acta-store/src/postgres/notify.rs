@@ -192,7 +192,7 @@ mod tests {
     use std::sync::atomic::Ordering;
 
     use acta_core::store::{JobBatch, JobQuery, JobSpec};
-    use acta_core::{JobId, Json, Namespace, Store as _};
+    use acta_core::{JobId, Json, Namespace, Store as _, StoreExt as _};
     use acta_testkit::postgres::{Database, Server, Stop};
 
     use super::CALLS_BEFORE_PROBE;

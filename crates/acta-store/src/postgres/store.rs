@@ -3,21 +3,22 @@
 use std::path::PathBuf;
 
 use acta_core::explain::{Diagnosis, LaneView};
-use acta_core::history::Entry;
 use acta_core::internal::life::{FoundStep, Life, LifeParts, Period, StepQuery, TransactionStatus};
 use acta_core::limit::LimitUsage;
 use acta_core::memory::Common;
 use acta_core::rows::KeyRecord;
 use acta_core::store::{
-    Amendments, Beat, Claim, ClaimAnswer, ClaimOptions, Contact, Define, Delivered, Enqueued, ExportChunk, FailurePage,
-    FileWrite, Finding, Found, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation,
-    Outlook, Overview, Page, PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
-    SettleAnswer, Sieve, Sifted, Wave,
+    Amendments, Beat, Claim, ClaimOptions, Contact, Delivered, Enqueued, FailurePage, FileWrite, Finding, Found,
+    Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Outlook, Overview, Page,
+    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey, SettleAnswer, Sieve,
+    Sifted, Wave,
 };
 use acta_core::trend::Trend;
 use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, Spawn, Spawned};
-use acta_core::{Attachment, AttachmentId, Identity, QueueConfig};
-use acta_core::{Error, Format, JobId, Json, Label, Namespace, Result, Store, Timestamp};
+use acta_core::{
+    Attachment, AttachmentId, Definition, Error, Format, Identity, JobId, Json, Label, Namespace, QueueConfig, Result,
+    Store, Timestamp,
+};
 use async_trait::async_trait;
 
 use super::{
@@ -29,10 +30,6 @@ use crate::bulk::Bulk;
 #[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
 #[async_trait]
 impl Store for PostgresStore {
-    async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        Ok(self.exchange_jobs(None, claim, &ClaimOptions::default()).await?.1)
-    }
-
     async fn settle(&self, wave: Wave) -> Result<Vec<Result<SettleAnswer>>> {
         if let Err(error) = wave.check() {
             return self.refuse(&wave.namespace, error).await;
@@ -43,10 +40,6 @@ impl Store for PostgresStore {
             self.notifier.notify(&wave.namespace);
         }
         Ok(answers)
-    }
-
-    async fn exchange(&self, wave: Wave, claim: Claim) -> Result<claim::Exchanged> {
-        self.exchange_jobs(Some(&wave), claim, &ClaimOptions::default()).await
     }
 
     async fn heartbeat(&self, beats: Heartbeats) -> Result<Vec<Result<Beat>>> {
@@ -71,53 +64,12 @@ impl Store for PostgresStore {
         Ok(())
     }
 
-    async fn recover(&self, namespace: Namespace) -> Result<usize> {
-        self.recover_with(namespace, Contact::unbroken()).await
-    }
-
-    async fn recover_with(&self, namespace: Namespace, contact: Contact) -> Result<usize> {
-        let changed = self.recover_queue(&namespace, &contact).await?;
-        if changed > 0 {
-            self.notifier.notify(&namespace);
-        }
-        Ok(changed)
-    }
-
     async fn prune(&self, namespace: Namespace, limit: usize) -> Result<(usize, usize)> {
         self.prune_some(&namespace, limit).await
     }
 
-    async fn define(&self, define: Define) -> Result<()> {
-        define.check()?;
-        self.define_one(define).await
-    }
-
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
         Ok(self.notifier.changed(&namespace, seen).await)
-    }
-
-    async fn job(&self, id: JobId) -> Result<Found> {
-        self.find(id, false).await
-    }
-
-    async fn key_holder(&self, namespace: Namespace, key: Label) -> Result<Option<JobId>> {
-        Ok(self.query(&namespace, move |rules| rules.key_holder(&key)).await?.flatten())
-    }
-
-    async fn history(&self, id: JobId) -> Result<Vec<Entry>> {
-        Ok(self.life(id, LifeParts::History).await?.history.into_iter().map(|(entry, _)| entry).collect())
-    }
-
-    async fn steps(&self, id: JobId) -> Result<Vec<(String, Json)>> {
-        Ok(self.life(id, LifeParts::Steps).await?.steps.into_iter().map(|step| (step.name, step.value)).collect())
-    }
-
-    async fn life(&self, id: JobId, parts: LifeParts) -> Result<Life> {
-        self.read_rows(move |session| life::life(session, &id, parts)).await
-    }
-
-    async fn journals(&self, ids: Vec<JobId>) -> Result<Vec<Vec<(String, Json)>>> {
-        self.read_rows(move |session| life::journals(session, &ids)).await
     }
 
     async fn transactions(&self, ids: Vec<i64>) -> Result<Vec<TransactionStatus>> {
@@ -136,29 +88,6 @@ impl Store for PostgresStore {
 
     async fn queues(&self, filter: QueueFilter) -> Result<Overview> {
         self.overview(filter).await
-    }
-
-    async fn export(&self, namespace: Option<Namespace>) -> Result<ExportChunk> {
-        self.read(move |session| transfer::export(session, namespace.as_ref(), None)).await
-    }
-
-    async fn import(&self, chunk: ExportChunk) -> Result<()> {
-        self.transaction(transaction::BEGIN_WRITE, move |session| {
-            transfer::import(session, &chunk.common, chunk.contents.into_iter().map(Ok))
-        })
-        .await
-    }
-
-    async fn export_parts(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
-        self.read(move |session| transfer::export(session, Some(&namespace), Some(parts))).await.map(drop)
-    }
-
-    async fn import_parts(&self, common: Common, parts: PartReceiver) -> Result<()> {
-        // No idle timeout: the source may take long over a part, and a ledger being copied into has no other writers.
-        self.transaction("BEGIN ISOLATION LEVEL READ COMMITTED", move |session| {
-            transfer::import(session, &common, parts.blocking())
-        })
-        .await
     }
 
     async fn mark(&self, mark: Mark) -> Result<()> {
@@ -182,15 +111,6 @@ impl Store for PostgresStore {
 
     async fn sift(&self, query: JobQuery, sieve: Sieve) -> Result<Sifted> {
         self.read_in_order(move |session| crate::search::sift(&mut list::Indexes(session), &query, &sieve)).await
-    }
-
-    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        batch.check()?;
-        self.enqueue_jobs(batch).await
-    }
-
-    async fn add_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
-        self.enqueue_if(batch, record).await
     }
 
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
@@ -277,15 +197,6 @@ impl Store for PostgresStore {
         self.swap_one_record((expected, record)).await
     }
 
-    async fn exchange_once(&self, wave: Wave, claim: Claim, key: String) -> Result<claim::Exchanged> {
-        let wave = Some(wave).filter(|wave| !wave.settlements.is_empty());
-        self.exchange_with(wave, claim, ClaimOptions::new(Some(key), false)).await
-    }
-
-    async fn exchange_with(&self, wave: Option<Wave>, claim: Claim, options: ClaimOptions) -> Result<claim::Exchanged> {
-        self.exchange_jobs(wave.as_ref(), claim, &options).await
-    }
-
     async fn outlooks(&self, claims: Vec<(Claim, ClaimOptions)>) -> Result<Vec<Outlook>> {
         self.outlooks_of(claims).await
     }
@@ -310,10 +221,6 @@ impl Store for PostgresStore {
         self.apply_retention_to(&namespace, &ids).await
     }
 
-    async fn outline(&self, id: JobId) -> Result<Found> {
-        self.find(id, true).await
-    }
-
     async fn policies(&self, queues: Vec<Namespace>) -> Result<Vec<QueueConfig>> {
         self.policies_of(&queues).await
     }
@@ -321,14 +228,6 @@ impl Store for PostgresStore {
     async fn oldest_ready(&self, queues: Vec<Namespace>, limit: usize) -> Result<Vec<Found>> {
         self.read_in_order(move |session| list::Indexes(session).oldest_ready(&queues.into_iter().collect(), limit))
             .await
-    }
-
-    async fn due_queues(&self) -> Result<Vec<Result<Namespace>>> {
-        self.list_due_queues(None).await
-    }
-
-    async fn due_among(&self, queues: Vec<Namespace>) -> Result<Vec<Namespace>> {
-        self.list_due_queues(Some(&queues)).await?.into_iter().collect()
     }
 
     async fn purge(&self) -> Result<bool> {
@@ -342,14 +241,6 @@ impl Store for PostgresStore {
 
     async fn attachments(&self, id: JobId) -> Result<Vec<Attachment>> {
         self.read_rows(move |session| attachments::of_job(session, &id)).await
-    }
-
-    async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        self.read_rows(move |session| attachments::chunk(session, &id, &file, nth)).await
-    }
-
-    async fn upload_chunk(&self, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
-        self.read_rows(move |session| attachments::upload_chunk(session, &file, nth)).await
     }
 
     async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>> {
@@ -398,18 +289,6 @@ impl Store for PostgresStore {
         self.spawn_children(spawn).await
     }
 
-    async fn links(&self, query: LinkQuery) -> Result<LinkPage> {
-        self.read_in_order(move |session| links::page(session, &query)).await
-    }
-
-    async fn child_counts(&self, id: JobId, first: Option<u64>) -> Result<ChildCounts> {
-        self.read_rows(move |session| links::child_counts(session, &id, first)).await
-    }
-
-    async fn link_pages(&self, queries: Vec<LinkQuery>) -> Result<Vec<LinkPage>> {
-        self.read_in_order(move |session| links::pages(session, &queries)).await
-    }
-
     async fn links_ahead(&self, id: JobId, limit: usize) -> Result<Vec<Link>> {
         self.read_in_order(move |session| links::ahead(session, id, limit)).await
     }
@@ -418,16 +297,86 @@ impl Store for PostgresStore {
         self.existing_among(&queues).await
     }
 
-    async fn child_counts_of(&self, ids: Vec<JobId>) -> Result<Vec<ChildCounts>> {
-        self.read_rows(move |session| links::child_counts_of(session, &ids)).await
-    }
-
     async fn notified_queues(&self) -> Result<Vec<Namespace>> {
         self.list_notified_queues().await
     }
 
     async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
         self.list_cancelled_dependents().await
+    }
+
+    async fn add(&self, mut batch: JobBatch) -> Result<Vec<Enqueued>> {
+        batch.check()?;
+        match batch.only_if.take() {
+            Some(record) => self.enqueue_if(batch, *record).await,
+            None => self.enqueue_jobs(batch).await,
+        }
+    }
+
+    async fn exchange(&self, wave: Option<Wave>, claim: Claim, options: ClaimOptions) -> Result<claim::Exchanged> {
+        self.exchange_jobs(wave.as_ref(), claim, &options).await
+    }
+
+    async fn recover(&self, namespace: Namespace, contact: Contact) -> Result<usize> {
+        let changed = self.recover_queue(&namespace, &contact).await?;
+        if changed > 0 {
+            self.notifier.notify(&namespace);
+        }
+        Ok(changed)
+    }
+
+    async fn define(&self, definition: Definition) -> Result<()> {
+        definition.check()?;
+        self.define_one(definition).await
+    }
+
+    async fn find_job(&self, id: JobId, payloads: bool) -> Result<Found> {
+        self.find(id, !payloads).await
+    }
+
+    async fn lives(&self, ids: Vec<JobId>, parts: LifeParts) -> Result<Vec<Option<Life>>> {
+        self.read_rows(move |session| session.for_each_job(&ids, |id| life::life(session, id, parts))).await
+    }
+
+    async fn link_pages(&self, queries: Vec<LinkQuery>) -> Result<Vec<Option<LinkPage>>> {
+        self.read_in_order(move |session| session.for_each_job(&queries, |query| links::page(session, query))).await
+    }
+
+    async fn count_children(&self, ids: Vec<JobId>, first: Option<u64>) -> Result<Vec<Option<ChildCounts>>> {
+        self.read_rows(move |session| session.for_each_job(&ids, |id| links::child_counts(session, id, first))).await
+    }
+
+    async fn file_chunk(&self, job: Option<JobId>, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        self.read_rows(move |session| match &job {
+            Some(id) => attachments::chunk(session, id, &file, nth),
+            None => attachments::upload_chunk(session, &file, nth),
+        })
+        .await
+    }
+
+    async fn due_queues(&self, among: Option<Vec<Namespace>>) -> Result<Vec<Result<Namespace>>> {
+        self.list_due_queues(among.as_deref()).await
+    }
+
+    /// The database's files are its own. They keep deleted rows until a vacuum.
+    async fn wipe_deleted(&self) -> Result<()> {
+        Ok(())
+    }
+
+    async fn common(&self) -> Result<Common> {
+        self.read(transfer::common).await
+    }
+
+    async fn export(&self, namespace: Namespace, parts: PartSender) -> Result<()> {
+        self.read(move |session| transfer::export(session, &namespace, parts)).await
+    }
+
+    async fn import(&self, common: Common, parts: Option<PartReceiver>) -> Result<()> {
+        // No idle timeout: the source may take long over a part, and a ledger being copied into has no other writers.
+        self.transaction("BEGIN ISOLATION LEVEL READ COMMITTED", move |session| {
+            transfer::import(session, &common, parts.into_iter().flat_map(PartReceiver::blocking))
+        })
+        .await
     }
 
     fn is_parallel(&self) -> bool {

@@ -5,7 +5,7 @@ use acta_core::internal::life::holds_times;
 use acta_core::limit::Throttle;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::Rows;
-use acta_core::store::{CopyPreconditions, ExportChunk, Mark, Openness, PartSender, PartWriter};
+use acta_core::store::{CopyPreconditions, Mark, Openness, PartSender, PartWriter};
 use acta_core::{Clock, Error, JobId, Json, Label, Name, Namespace, Result, Timestamp};
 
 use super::codec::{self, get};
@@ -15,14 +15,7 @@ use super::transaction::now;
 use super::{admin, records};
 use crate::importing::{self, LaneNumbers};
 
-/// Exports one namespace, or only the ledger-wide data.
-pub(super) fn export(
-    session: &Session,
-    namespace: Option<&Namespace>,
-    sender: Option<PartSender>,
-) -> Result<ExportChunk> {
-    let common = common(session)?;
-    let Some(namespace) = namespace else { return Ok(ExportChunk { common, contents: None }) };
+pub(super) fn export(session: &Session, namespace: &Namespace, sender: PartSender) -> Result<()> {
     let Some((ns, queue)) = session.namespace(namespace)? else {
         return Err(Error::not_found("queue", &namespace.to_string()));
     };
@@ -70,10 +63,10 @@ pub(super) fn export(
         parts.part(step.value.as_str().len())?.push_step(codec::number(row, 5)?, step);
         Ok(())
     })?;
-    Ok(ExportChunk { common, contents: parts.finish()? })
+    parts.finish()
 }
 
-fn common(session: &Session) -> Result<Common> {
+pub(super) fn common(session: &Session) -> Result<Common> {
     let mut common = Common::default();
     common.openness = session.openness()?;
     common.last_number = codec::number(&session.one(statement!("last_number"), &[])?, 0)?;

@@ -10,10 +10,10 @@ use rusqlite::Row;
 
 use super::codec::{self, NamespaceNumber};
 use super::connection::{Statement, statement};
-use super::existing;
 use super::list::Indexes;
 use super::rows::SqlRows;
 use super::session::Session;
+use super::writes::existing;
 use crate::links::{self, LinkRow};
 
 /// The last parameter of `save_links`.

@@ -7,7 +7,7 @@ use acta_core::internal::join_config;
 use acta_core::internal::life::holds_times;
 use acta_core::memory::{Common, Contents};
 use acta_core::rows::{KeyRecord, Rows};
-use acta_core::store::{CopyPreconditions, ExportChunk, Finding, Mark, PartSender, PartWriter};
+use acta_core::store::{CopyPreconditions, Finding, Mark, PartSender, PartWriter};
 use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, Result, Timestamp};
 use rusqlite::Row;
 
@@ -20,14 +20,7 @@ use super::{admin, records};
 use crate::filesystem;
 use crate::importing::{self, LaneNumbers};
 
-/// Exports a namespace, or only the ledger-wide data.
-pub(super) fn export(
-    session: &mut Session<'_>,
-    namespace: Option<&Namespace>,
-    sender: Option<PartSender>,
-) -> Result<ExportChunk> {
-    let common = common(session)?;
-    let Some(namespace) = namespace else { return Ok(ExportChunk { common, contents: None }) };
+pub(super) fn export(session: &mut Session<'_>, namespace: &Namespace, sender: PartSender) -> Result<()> {
     let Some((ns, queue)) = session.namespace(namespace)? else {
         return Err(Error::not_found("queue", &namespace.to_string()));
     };
@@ -68,7 +61,7 @@ pub(super) fn export(
         parts.part(step.value.as_str().len())?.push_step(row, step);
         Ok(())
     })?;
-    Ok(ExportChunk { common, contents: parts.finish()? })
+    parts.finish()
 }
 
 fn key(row: &Row<'_>) -> rusqlite::Result<(Label, KeyRecord)> {
@@ -81,7 +74,7 @@ fn key(row: &Row<'_>) -> rusqlite::Result<(Label, KeyRecord)> {
     Ok((Label::trusted(row.get::<_, String>(0)?), record))
 }
 
-fn common(session: &mut Session<'_>) -> Result<Common> {
+pub(super) fn common(session: &mut Session<'_>) -> Result<Common> {
     let mut common = Common::default();
     common.openness = session.openness()?;
     common.last_number = session.last_number()?;

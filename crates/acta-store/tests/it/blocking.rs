@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta_core::StoreExt as _;
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Delivered, Enqueued, Heartbeats, JobBatch, JobSpec, RequestKey};
 use acta_core::{Clock as _, QueueConfig, Result, Span, Store, SystemClock};
 use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres, sqlite};

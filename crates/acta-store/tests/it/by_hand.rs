@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::common::child::{add, claim, label, numbered, queue, settle};
+use acta_core::StoreExt as _;
 use acta_core::relay::delivery_key;
 use acta_core::store::{
     Action, Dedup, Delivered, Hold, JobBatch, JobFilter, JobQuery, JobSpec, Operation, Outcome, QueueFilter,
@@ -340,7 +341,9 @@ fn batch_reads_and_writes_the_file_once() {
         assert!(block_on(store.settle(wave)).unwrap().into_iter().all(|answer| answer.is_ok()));
     };
     assert_eq!(counted(&settles), (1, 1));
-    let nothing = |store: &FileStore| assert_eq!(block_on(store.recover(queue())).unwrap(), 0);
+    let nothing = |store: &FileStore| {
+        assert_eq!(block_on(store.recover(queue(), acta_core::store::Contact::unbroken())).unwrap(), 0)
+    };
     assert_eq!(counted(&nothing), (1, 0), "a no-op should not write");
 }
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use acta_core::StoreExt as _;
 use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Define, Failure, Heartbeats, Hold, JobBatch, JobFilter, JobSpec, Operation,
-    Outcome, Settlement, Wave,
+    Action, Claim, ClaimOutcome, Claimant, Failure, Heartbeats, Hold, JobBatch, JobFilter, JobSpec, Operation, Outcome,
+    Settlement, Wave,
 };
 use acta_core::{Error, JobId, Label, Namespace, QueueSettings, Span, Store};
 use acta_store::{PostgresStore, postgres};
@@ -95,8 +96,14 @@ async fn work(client: Client, robot: String) -> Result<(), Error> {
     let mut wave: Vec<Settlement> = Vec::new();
     while client.goes_on() {
         let claim = Claim { count: 7, ..Claim::one(queue(), Label::new("robot", &robot)?) };
-        let exchanged =
-            client.store.exchange(Wave { namespace: queue(), settlements: std::mem::take(&mut wave) }, claim).await?;
+        let exchanged = client
+            .store
+            .exchange(
+                Some(Wave { namespace: queue(), settlements: std::mem::take(&mut wave) }),
+                claim,
+                acta_core::store::ClaimOptions::default(),
+            )
+            .await?;
         let ClaimOutcome::Claimed(jobs) = exchanged.1.outcome else { continue };
         let beats = jobs.iter().map(|job| (job.identity.id.clone(), Claimant::fence(job.standing.fence))).collect();
         client.store.heartbeat(Heartbeats { namespace: queue(), beats, lease: None, worker: None }).await?;
@@ -136,7 +143,7 @@ async fn operate(client: Client, mut seed: u64) -> Result<(), Error> {
 /// Recovers and prunes.
 async fn run_maintenance(client: Client) -> Result<(), Error> {
     while client.goes_on() {
-        client.store.recover(queue()).await?;
+        client.store.recover(queue(), acta_core::store::Contact::unbroken()).await?;
         client.store.prune(queue(), 50).await?;
     }
     Ok(())
@@ -162,7 +169,7 @@ async fn at_once(url: &str, length: Duration) {
     let store = open(url);
     store.create_or_accept().await.unwrap();
     let settings = QueueSettings { retention: Some(Span::from_millis(200)), lease: Some(Span::from_millis(2_000)) };
-    store.define(Define::Queue(queue(), settings)).await.unwrap();
+    acta_testkit::fixture::set_defaults(&*store, queue(), settings).await.unwrap();
     let stop = Arc::new(AtomicBool::new(false));
     let mut counts: BTreeMap<&str, Arc<AtomicU64>> = BTreeMap::new();
     let mut client = |what: &'static str| Client {

@@ -101,7 +101,7 @@ fn a_capital_i_works_in_a_turkish_database() {
         let add = |queue: &str| store.add(acta_core::store::JobBatch::new(queue.parse().unwrap(), vec![numbered(1)]));
         add("queues/Invoices").await.unwrap();
         add("queues/Invoices").await.unwrap();
-        assert!(store.export(Some("queues/Invoices".parse().unwrap())).await.is_ok());
+        assert!(acta_core::internal::parts::contents(&store, "queues/Invoices".parse().unwrap()).await.is_ok());
         assert!(matches!(add("queues/invoices").await, Err(acta_core::Error::CaseDiffers { .. })));
     });
 }

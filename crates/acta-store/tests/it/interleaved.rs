@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::common::session::{Session, ledger};
+use acta_core::StoreExt as _;
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Hold, JobBatch, JobSpec, Outcome, Settlement, Wave};
 use acta_core::{Error, Name, OnDuplicate, Store};
 use acta_store::{PostgresStore, postgres};
@@ -59,7 +60,13 @@ async fn a_blocked_claim_sees_a_concurrent_queue_pause() {
     let exchanged = tokio::spawn(async move {
         let (id, claimant) = (head[0].identity.id.clone(), Claimant::fence(head[0].standing.fence));
         let settlements = vec![Settlement { id, claimant, outcome: Outcome::Succeeded(None) }];
-        exchanging.exchange(Wave { namespace: namespace("q"), settlements }, claim(10)).await
+        exchanging
+            .exchange(
+                Some(Wave { namespace: namespace("q"), settlements }),
+                claim(10),
+                acta_core::store::ClaimOptions::default(),
+            )
+            .await
     });
     until_blocked(&other).await;
     let hold = |paused| Hold { namespace: namespace("q"), lane: None, paused, actor: None, reason: None };

@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use acta_core::StoreExt as _;
 use acta_core::job::FailureKind;
 use acta_core::limit::{Limit, Quota};
-use acta_core::store::{Action, Dedup, Define, Failure, Hold, Operation, Outcome, QueueFilter, Record};
+use acta_core::store::{Action, Dedup, Failure, Hold, Operation, Outcome, QueueFilter, Record};
 use acta_core::{Definition, JobId, ManualClock, Name, QueueConfig, Span, Store, SystemClock, Timestamp};
 use acta_testkit::block_on;
 use acta_testkit::postgres::sql;
@@ -53,7 +54,7 @@ async fn act(store: &dyn Store, id: &JobId, action: Action) {
 
 fn define(store: &dyn Store, max_attempts: u32) {
     let definition = Definition { max_attempts: Some(max_attempts), ..Definition::new(Name::trusted("mail")) };
-    block_on(store.define(Define::Job(definition))).unwrap();
+    block_on(store.define(definition)).unwrap();
 }
 
 #[test]
@@ -103,7 +104,7 @@ fn a_queue_file_keeps_unknown_data_at_every_level_for_as_long_as_its_job() {
 
     clock.advance_ms(400 * 86_400_000);
     let settings = acta_core::QueueSettings { lease: None, retention: Some("30d".parse().unwrap()) };
-    block_on(store.define(acta_core::store::Define::Queue(queue(), settings))).unwrap();
+    block_on(acta_testkit::fixture::set_defaults(&*store, queue(), settings)).unwrap();
     assert_eq!(block_on(store.prune(queue(), 10)).unwrap().0, 1);
     assert!(!std::fs::read_to_string(&path).unwrap().contains(failed));
     assert_eq!(later(&read(&path)).len(), 7);
@@ -171,9 +172,12 @@ fn a_database_keeps_unknown_settings_and_hides_unknown_events(store: &dyn Store,
     run("INSERT INTO @events (ns, at, kind) VALUES (1, 1, 'throttled')");
     block_on(store.queues(QueueFilter { namespace: None, activity: Some(1) })).unwrap();
     block_on(store.diagnose(id)).unwrap();
-    assert!(block_on(store.export(Some(queue()))).is_err(), "in a ledger of this format, they are damage");
+    assert!(
+        block_on(acta_core::internal::parts::contents(&*store, queue())).is_err(),
+        "in a ledger of this format, they are damage"
+    );
     run("UPDATE @ledger SET format = format + 1");
-    assert_eq!(block_on(store.export(Some(queue()))).unwrap().contents.unwrap().history.len(), 2);
+    assert_eq!(block_on(acta_core::internal::parts::contents(&*store, queue())).unwrap().history.len(), 2);
 }
 
 #[test]

@@ -51,7 +51,7 @@ async fn drain(fixture: &Fixture) {
 async fn maintain_after(fixture: &Fixture, seconds: i64) {
     fixture.add_one("q", spec! { run_at: Some(Fixture::at(86_400)), ..new_job() }).await;
     fixture.pass(seconds);
-    fixture.store.recover(namespace("q")).await.unwrap();
+    fixture.store.recover(namespace("q"), acta_core::store::Contact::unbroken()).await.unwrap();
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn the_cost_of_a_job_does_not_grow_under_an_old_snapshot() {
             fixture.add("q", (0..LANES).map(|lane| task(lane, round * LANES + lane)).collect()).await;
             drain(fixture).await;
             fixture.pass(2);
-            fixture.store.recover(queue()).await.unwrap();
+            fixture.store.recover(queue(), acta_core::store::Contact::unbroken()).await.unwrap();
             fixture.store.prune(queue(), 1_000).await.unwrap();
         }
         let by_name = || Claim { names: Some(vec![Name::trusted("task")]), ..Claim::one(queue(), label("r")) };
@@ -81,7 +81,7 @@ fn the_cost_of_a_job_does_not_grow_under_an_old_snapshot() {
         rig.measure("a claim of any name", async |fixture| fixture.claim("q", "r", 1).await).await;
         rig.measure("a settle", async |fixture| fixture.done("q", &held[0]).await).await;
         rig.measure("a prune", async |fixture| fixture.store.prune(queue(), 1_000).await.unwrap()).await;
-        rig.measure("the due queues", async |fixture| fixture.store.due_queues().await.unwrap()).await;
+        rig.measure("the due queues", async |fixture| fixture.store.due_queues(None).await.unwrap()).await;
     };
     compare(open, [20, 200], &scenario, |small, large| is_flat(small.total, large.total));
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::child::{add, label, numbered, queue};
 use crate::common::session::{Session, ledger};
+use acta_core::StoreExt as _;
 use acta_core::store::{Action, Claim, ClaimOutcome, Claimant, Heartbeats, Operation, Outcome, Settlement, Wave};
 use acta_core::{Job, State, Store};
 use acta_store::{PostgresStore, postgres};
@@ -85,7 +86,14 @@ async fn work(store: Arc<PostgresStore>, task: usize) -> usize {
                 outcome: Outcome::Succeeded(None),
             })
             .collect();
-        let (answers, claimed) = store.exchange(Wave { namespace: queue(), settlements }, claim.clone()).await.unwrap();
+        let (answers, claimed) = store
+            .exchange(
+                Some(Wave { namespace: queue(), settlements }),
+                claim.clone(),
+                acta_core::store::ClaimOptions::default(),
+            )
+            .await
+            .unwrap();
         done += answers.into_iter().map(|answer| assert_eq!(answer.unwrap().state, State::Succeeded)).count();
         match claimed.outcome {
             ClaimOutcome::Claimed(jobs) => held = jobs,

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::common::child::{
     acknowledge, acknowledgements, add, claim, label, numbered, open, open_at, queue, role, settle, spawn,
 };
+use acta_core::StoreExt as _;
 use acta_core::store::{Action, Dedup, Operation, Outcome};
 use acta_core::{Clock, JobId, ManualClock, Random, Seeded, Span, State, Store, SystemClock};
 use acta_testkit::block_on;
@@ -94,7 +95,7 @@ async fn work_once(store: &dyn Store, random: &mut Seeded) {
 
 /// Performs every kind of write, so that every failpoint is reached.
 async fn everything(ledger: &Path) {
-    use acta_core::store::{Amendment, Amendments, Define, Hold, JobUpdate, Report, Restart};
+    use acta_core::store::{Amendment, Amendments, Hold, JobUpdate, Report, Restart};
     let clock = Arc::new(ManualClock::new(SystemClock.now()));
     let store = open_at(ledger, Arc::clone(&clock) as Arc<dyn Clock>);
     let store = store.as_ref();
@@ -104,8 +105,8 @@ async fn everything(ledger: &Path) {
         retention: Some(acta_core::Span::from_millis(0)),
         ..acta_core::Definition::new(name.clone())
     };
-    store.define(Define::Job(definition)).await.unwrap();
-    store.define(Define::Queue(queue(), acta_core::QueueSettings::default())).await.unwrap();
+    store.define(definition).await.unwrap();
+    acta_testkit::fixture::set_defaults(&*store, queue(), acta_core::QueueSettings::default()).await.unwrap();
     let jobs = vec![
         spec! { lane: Some(label("L")), dedup: Some(keyed("a", false)), ..numbered(0) },
         spec! { lane: Some(label("L")), dedup: Some(keyed("b", true)), ..numbered(1) },

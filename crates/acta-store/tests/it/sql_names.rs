@@ -1,5 +1,6 @@
 //! Queue names and job attributes in the public SQL functions.
 
+use acta_core::StoreExt as _;
 use acta_core::{JobId, Namespace, Store};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::block_on;

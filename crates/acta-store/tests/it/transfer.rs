@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::common::child::{add, claim, label, numbered, open_at, queue, settle};
+use acta_core::StoreExt as _;
 use acta_core::job::FailureKind;
 use acta_core::stats::{Activity, Presence, WorkerInfo};
 use acta_core::store::{
-    Action, Claimant, Dedup, Define, Failure, Heartbeats, Hold, JobBatch, JobUpdate, Mark, Operation, Outcome,
-    QueueFilter, Report, Settlement, Wave, copy,
+    Action, Claimant, Dedup, Failure, Heartbeats, Hold, JobBatch, JobUpdate, Mark, Operation, Outcome, QueueFilter,
+    Report, Settlement, Wave, copy,
 };
 use acta_core::{
     Backoff, Clock, Definition, Error, JobId, Json, ManualClock, Name, Namespace, QueueSettings, Span, Store, Timestamp,
@@ -76,10 +77,10 @@ fn json(text: &str) -> Json {
 async fn populate(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
     let name = Name::new("name", "report").unwrap();
     let definition = Definition { retention: Some(Span::from_millis(7_000)), ..Definition::new(name.clone()) };
-    store.define(Define::Job(definition)).await.unwrap();
-    store.define(Define::Job(Definition::new(Name::new("name", "Never.used").unwrap()))).await.unwrap();
+    store.define(definition).await.unwrap();
+    store.define(Definition::new(Name::new("name", "Never.used").unwrap())).await.unwrap();
     let settings = QueueSettings { lease: Some(Span::from_millis(30_000)), retention: None };
-    store.define(Define::Queue(queue(), settings)).await.unwrap();
+    acta_testkit::fixture::set_defaults(&*store, queue(), settings).await.unwrap();
     let keyed = |key: &str, while_live| Some(Dedup { key: label(key), while_live });
     let jobs = vec![
         spec! { lane: Some(label("north")), key: Some(label("INV-1")), dedup: keyed("a", false), ..numbered(0) },
@@ -101,7 +102,7 @@ async fn populate(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
     let urgent = spec! { priority: Some(99), ..numbered(1) };
     store.add(JobBatch::new(plain, vec![numbered(1), urgent])).await.unwrap();
     let empty = Namespace::job_queue("empty").unwrap();
-    store.define(Define::Queue(empty, QueueSettings::default())).await.unwrap();
+    acta_testkit::fixture::set_defaults(&*store, empty, QueueSettings::default()).await.unwrap();
     clock.advance_ms(1_000);
     let signal = Name::new("signal", "go").unwrap();
     let act = async |id: &JobId, action: Action| {
@@ -176,10 +177,10 @@ fn file_to_sqlite_round_trip_is_byte_identical() {
     }
     // The row counter and the definitions are copied too.
     let (old, new) =
-        (block_on(fixture.open("first").export(None)).unwrap(), block_on(fixture.open("fourth").export(None)).unwrap());
-    assert_eq!(old.common.last_number, new.common.last_number);
-    assert_eq!(old.common.definitions().collect::<Vec<_>>(), new.common.definitions().collect::<Vec<_>>());
-    assert_eq!(old.common.names().collect::<Vec<_>>(), new.common.names().collect::<Vec<_>>());
+        (block_on(fixture.open("first").common()).unwrap(), block_on(fixture.open("fourth").common()).unwrap());
+    assert_eq!(old.last_number, new.last_number);
+    assert_eq!(old.definitions().collect::<Vec<_>>(), new.definitions().collect::<Vec<_>>());
+    assert_eq!(old.names().collect::<Vec<_>>(), new.names().collect::<Vec<_>>());
 }
 
 #[test]
@@ -222,7 +223,7 @@ fn workers_and_throughput_are_not_copied() {
             source.store.heartbeat(beats).await.unwrap();
             copy(&*source.store, &*target.store, ("one", "other"), Fixture::new().clock.now()).await.unwrap();
             // Trigger counter aggregation in stores that defer it.
-            target.store.recover(queue()).await.unwrap();
+            target.store.recover(queue(), acta_core::store::Contact::unbroken()).await.unwrap();
             for (fixture, count) in [(&source, 1), (&target, 0)] {
                 let Activity { workers, minutes, .. } = fixture.activity(&queue().to_string(), 1_440).await;
                 assert_eq!((workers.len(), minutes.len()), (count, count), "from {from} to {to}");
@@ -304,15 +305,15 @@ fn copied_source_rejects_writes_and_names_the_target() {
                 add(&*store, vec![numbered(1)]).await.map(|_| ()),
                 store.claim(one.clone()).await.map(|_| ()),
                 store.settle(wave.clone()).await.map(|_| ()),
-                store.exchange(wave, one).await.map(|_| ()),
+                store.exchange(Some(wave), one, acta_core::store::ClaimOptions::default()).await.map(|_| ()),
                 store.heartbeat(beats).await.map(|_| ()),
                 store.report(report, None).await.map(drop),
                 store.operate(operation).await.map(|_| ()),
                 store.hold(hold).await,
-                store.recover(queue()).await.map(|_| ()),
+                store.recover(queue(), acta_core::store::Contact::unbroken()).await.map(|_| ()),
                 store.prune(queue(), 10).await.map(|_| ()),
-                store.define(Define::Queue(queue(), QueueSettings::default())).await,
-                store.define(Define::Job(Definition::new(Name::new("name", "x").unwrap()))).await,
+                acta_testkit::fixture::set_defaults(&*store, queue(), QueueSettings::default()).await,
+                store.define(Definition::new(Name::new("name", "x").unwrap())).await,
             ];
             for (index, refusal) in refusals.into_iter().enumerate() {
                 let error = refusal.unwrap_err();
@@ -341,10 +342,10 @@ fn interrupted_copy_can_be_resumed() {
                     source.mark(Mark::Leaving { to: to.into() }).await.unwrap();
                 }
                 if steps > 1 {
-                    target.import(source.export(None).await.unwrap()).await.unwrap();
+                    target.import(source.common().await.unwrap(), None).await.unwrap();
                 }
                 for (queue, _) in overview.queues.iter().take(steps.saturating_sub(2)) {
-                    target.import(source.export(Some(queue.namespace.clone())).await.unwrap()).await.unwrap();
+                    acta_core::internal::parts::transfer(&*source, &*target, &queue.namespace, |_| {}).await.unwrap();
                 }
                 let error = add(&*target, vec![numbered(1)]).await.unwrap_err();
                 assert!(error.is_closed() && error.to_string().contains("run the same `copy` command"), "{error}");
@@ -429,8 +430,8 @@ fn unfinished_copy_can_be_abandoned() {
         block_on(async {
             target.mark(Mark::Arriving { from: from.into() }).await.unwrap();
             source.mark(Mark::Leaving { to: to.into() }).await.unwrap();
-            target.import(source.export(None).await.unwrap()).await.unwrap();
-            target.import(source.export(Some(queue())).await.unwrap()).await.unwrap();
+            target.import(source.common().await.unwrap(), None).await.unwrap();
+            acta_core::internal::parts::transfer(&*source, &*target, &queue(), |_| {}).await.unwrap();
             // Withdrawing the mark must not open a partial copy for writes.
             target.mark(Mark::Withdrawn).await.unwrap();
             assert!(add(&*target, vec![numbered(2)]).await.unwrap_err().is_closed());

@@ -34,7 +34,7 @@ fn a_claim_is_idle_until_it_has_something_to_do() {
 
         fixture.pass(5);
         assert!(!is_idle("q", Some(&["other"])).await, "any claim processes a due job");
-        fixture.store.recover(namespace("q")).await.unwrap();
+        fixture.store.recover(namespace("q"), acta_core::store::Contact::unbroken()).await.unwrap();
         assert!(is_idle("q", Some(&["other", ""])).await && is_idle("q", Some(&[])).await);
         assert!(!is_idle("q", Some(&["other", "mail"])).await && !is_idle("q", None).await);
 
@@ -48,7 +48,7 @@ fn a_claim_is_idle_until_it_has_something_to_do() {
 
         let with_receipt = |key: &str| (claim_of("q", None), ClaimOptions::new(Some(key.into()), false));
         let (claim, options) = with_receipt("taken");
-        fixture.store.exchange_with(None, claim, options).await.unwrap();
+        fixture.store.exchange(None, claim, options).await.unwrap();
         let outlooks = fixture.store.outlooks(vec![with_receipt("other"), with_receipt("taken")]).await.unwrap();
         let found: Vec<_> = outlooks.iter().map(|outlook| (outlook.is_idle, outlook.has_receipt)).collect();
         assert_eq!(found, [(true, false), (true, true)]);
@@ -79,7 +79,7 @@ fn a_claim_that_leaves_no_job_behind_says_how_long_the_next_is_idle() {
         let (next, mut options) = (NextOutlook::new(Span::from_millis(2_000)), ClaimOptions::default());
         options.next_outlook = Some(next.clone());
         let claim = Claim { count, lease: lease_ms.map(Span::from_millis), ..claim_of(queue, None) };
-        fixture.store.exchange_with(None, claim, options).await.unwrap();
+        fixture.store.exchange(None, claim, options).await.unwrap();
         next.get().and_then(|outlook| outlook.next_in).map(Span::as_millis)
     };
     block_on(async {
@@ -194,7 +194,7 @@ fn an_empty_claim_tells_whether_it_is_a_repeat() {
         let claim = async |key: &str, denies_repeat| {
             let mut options = ClaimOptions::new(Some(key.into()), false);
             options.denies_repeat = denies_repeat;
-            fixture.store.exchange_with(None, claim_of("q", None), options).await.unwrap().1.outcome
+            fixture.store.exchange(None, claim_of("q", None), options).await.unwrap().1.outcome
         };
         fixture.add_one("q", new_job()).await;
         assert!(matches!(claim("first", true).await, ClaimOutcome::Claimed(_)));

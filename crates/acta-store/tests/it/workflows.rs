@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use acta_core::StoreExt as _;
 use acta_core::store::{Action, Outcome, copy};
 use acta_core::workflow::{LinkStatus, Relation};
 use acta_core::{Clock, JobId, State, Store, SystemClock, checks};
@@ -103,7 +104,7 @@ async fn a_dependency_is_not_pruned_under_an_open_transaction() {
     let database = ledger();
     let ([adder, _, worker], store) = (sessions(&database).await, open(&database));
     let settings = acta_core::QueueSettings { retention: Some(acta_core::Span::from_millis(0)), lease: None };
-    store.define(acta_core::store::Define::Queue("q".parse().unwrap(), settings)).await.unwrap();
+    acta_testkit::fixture::set_defaults(&store, "q".parse().unwrap(), settings).await.unwrap();
     let id = enqueue(&worker, "'q', '1'").await;
     claim(&worker, "q").await;
     worker.run(&format!("SELECT acta.complete('q', '{id}', 1, '42')")).await;

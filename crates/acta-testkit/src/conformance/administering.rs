@@ -1,5 +1,6 @@
 //! Queue policies, deletion, logs, records and search.
 
+use acta_core::StoreExt as _;
 use acta_core::job::FailureKind;
 use acta_core::stats::Presence;
 use acta_core::store::{Failure, Heartbeats, JobBatch, JobFilter, JobQuery, Outcome, Record, RecordKind};
@@ -30,7 +31,7 @@ pub async fn a_policy_applies_to_every_new_job(fixture: Fixture) {
         (Some(Name::trusted("book")), Some(Backoff::None), 7)
     );
     fixture.pass(2);
-    fixture.store.recover(namespace("q")).await.unwrap();
+    fixture.store.recover(namespace("q"), acta_core::store::Contact::unbroken()).await.unwrap();
     assert_eq!(fixture.state(&plain).await, State::Failed, "a lost job is not run again");
 }
 
@@ -82,7 +83,7 @@ pub async fn records_are_compared_and_swapped(fixture: Fixture) {
 /// An add that depends on a record creates no queue once the record has changed.
 pub async fn an_add_can_depend_on_a_record(fixture: Fixture) {
     let (store, record) = (&fixture.store, |value: u8| Record::new("kind", "key", &value).unwrap());
-    let add_if = async |value| store.add_if(JobBatch::new(namespace("q"), vec![new_job()]), record(value)).await;
+    let add_if = async |value| store.add(JobBatch::new(namespace("q"), vec![new_job()]).only_if(record(value))).await;
     let existing = async || store.existing(vec![namespace("other"), namespace("q"), namespace("Q")]).await;
     assert_eq!(add_if(1).await, Ok(Vec::new()));
     assert_eq!(store.swap_record(None, record(2)).await, Ok(true));

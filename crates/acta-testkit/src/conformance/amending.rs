@@ -1,5 +1,6 @@
 //! From a failure to its fix: trends, search, corrections and handled failures.
 
+use acta_core::StoreExt as _;
 use acta_core::history::EventKind;
 use acta_core::internal::{FailureOrigin, Plan, RunFacts, conclude};
 use acta_core::job::FailureKind;
@@ -251,7 +252,7 @@ pub async fn a_trend_has_retries_times_and_the_exact_backlog(fixture: Fixture) {
             (4, [1, 0, 0, 0, 0, 0]),
         ];
         assert_eq!((trend.initial_backlog, &minutes[..]), (0, &expected[..]));
-        fixture.store.due_queues().await.unwrap();
+        fixture.store.due_queues(None).await.unwrap();
     }
     assert_eq!(fixture.store.trends(None, 3).await.unwrap()[0].initial_backlog, 3);
 }

@@ -44,7 +44,7 @@ impl Fixture {
         for file in self.store.attachments(job.clone()).await.unwrap() {
             let mut bytes = Vec::new();
             for nth in 0..file.chunks() {
-                bytes.extend(self.store.attachment_chunk(job.clone(), file.id.clone(), nth).await.unwrap());
+                bytes.extend(self.store.file_chunk(Some(job.clone()), file.id.clone(), nth).await.unwrap());
             }
             contents.push((file.name.to_string(), file.fence, bytes));
         }
@@ -92,7 +92,7 @@ pub async fn an_upload_serves_one_job_of_its_queue(fixture: Fixture) {
     assert!(!fixture.add_specs("q", vec![keyed(2)]).await.unwrap()[0].created);
     let second = fixture.add_specs("q", vec![with_files(&[2])]).await.unwrap().remove(0).id;
     assert_eq!(fixture.contents(&first).await, [("one".into(), None, b"1".into())]);
-    assert!(fixture.store.attachment_chunk(second, file_id(1), 0).await.unwrap_err().is_not_found());
+    assert!(fixture.store.file_chunk(Some(second), file_id(1), 0).await.unwrap_err().is_not_found());
 }
 
 /// Each step is safe to repeat, and a finished file cannot be changed.
@@ -167,7 +167,7 @@ pub async fn files_go_with_a_pruned_job_and_a_deleted_queue(fixture: Fixture) {
     fixture.store.prune(namespace("q"), 9).await.unwrap();
     fixture.store.delete_queue(namespace("gone"), true).await.unwrap();
     for (job, number) in [(&ids[0], 1), (&ids[0], 4), (&ids[2], 3)] {
-        assert!(fixture.store.attachment_chunk(job.clone(), file_id(number), 0).await.unwrap_err().is_not_found());
+        assert!(fixture.store.file_chunk(Some(job.clone()), file_id(number), 0).await.unwrap_err().is_not_found());
         assert!(fixture.is_freed(number).await, "{number}");
     }
     assert_eq!(fixture.store.jobs_with_attachments(namespace("q")).await, Ok(vec![ids[1].clone()]));

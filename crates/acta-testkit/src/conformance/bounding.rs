@@ -1,5 +1,6 @@
 //! Calls whose size is bounded however large the ledger is.
 
+use acta_core::StoreExt as _;
 use acta_core::store::{Action, Claim, ClaimAnswer, JobQuery, JobSpec, Outcome};
 use acta_core::{Json, Name, Result};
 
@@ -75,7 +76,7 @@ pub async fn every_queue_with_work_is_due(fixture: Fixture) {
         fixture.store.prune(namespace(queue), 10).await.unwrap();
     }
     fixture.add_one("statistics", new_job()).await;
-    let due = async || fixture.store.due_queues().await.unwrap().into_iter().collect::<Result<Vec<_>>>().unwrap();
+    let due = async || fixture.store.due_queues(None).await.unwrap().into_iter().collect::<Result<Vec<_>>>().unwrap();
     fixture.pass(10);
     for queue in ["delay", "expiry", "lease", "job", "key"] {
         assert!(due().await.contains(&namespace(queue)), "{queue}");

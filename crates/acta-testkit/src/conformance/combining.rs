@@ -1,6 +1,7 @@
 //! Features that are used together.
 
 use acta_core::State::{Blocked, Cancelled, Failed, Ready, Succeeded, Waiting};
+use acta_core::StoreExt as _;
 use acta_core::explain::CauseCode;
 use acta_core::job::FailureKind;
 use acta_core::store::{Action, Amendment, Dedup, Failure, JobSpec, Outcome, Restart};

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use acta_core::StoreExt as _;
 use acta_core::explain::CauseCode;
 use acta_core::history::EventKind;
 use acta_core::internal::timed_out;
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Action, Amendment, Claimant, Dedup, Define, Enqueued, Failure, Hold, JobBatch, JobSpec, JobUpdate, Outcome, Restart,
+    Action, Amendment, Claimant, Dedup, Enqueued, Failure, Hold, JobBatch, JobSpec, JobUpdate, Outcome, Restart,
 };
 use acta_core::{Definition, Error, Job, JobId, Name, OnDuplicate, Result, Span, State};
 
@@ -73,11 +74,7 @@ pub async fn a_timeout_bounds_the_lease_and_fails_the_attempt(fixture: Fixture) 
 /// A lease that ends before the deadline is lost as usual, and a wait does not inherit the deadline.
 pub async fn a_timeout_comes_from_the_job_its_definition_or_its_queue(fixture: Fixture) {
     fixture.configure("q", r#"{"timeout": "30s"}"#).await;
-    fixture
-        .store
-        .define(Define::Job(Definition { timeout: Some(seconds(20)), ..Definition::new(name("n")) }))
-        .await
-        .unwrap();
+    fixture.store.define(Definition { timeout: Some(seconds(20)), ..Definition::new(name("n")) }).await.unwrap();
     let mut jobs = [Some(name("n")), Some(name("n")), None].map(|name| spec! { name, ..new_job() });
     jobs[0].attributes.timeout = Some(seconds(0));
     assert!(add(&fixture, jobs.to_vec()).await.unwrap_err().is_invalid());

@@ -1,6 +1,7 @@
 //! Deliveries from an outbox, and requests with an idempotency key.
 
 use acta_core::State;
+use acta_core::StoreExt as _;
 use acta_core::store::{Action, Delivered, JobBatch, JobSpec, RequestKey};
 use acta_core::{Error, Label, Name};
 

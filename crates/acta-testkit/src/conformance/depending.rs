@@ -1,6 +1,7 @@
 //! Jobs that run after others.
 
 use acta_core::State::{Blocked, Cancelled, Failed, Ready, Scheduled, Succeeded, Waiting};
+use acta_core::StoreExt as _;
 use acta_core::explain::CauseCode;
 use acta_core::store::{Action, Outcome};
 use acta_core::workflow::{LinkQuery, LinkStatus, MAX_DEPENDENCIES, Relation};

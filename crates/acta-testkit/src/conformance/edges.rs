@@ -1,6 +1,7 @@
 //! The last value that a rule accepts, and the first that it does not.
 
 use acta_core::State::{Cancelled, Ready, Waiting};
+use acta_core::StoreExt as _;
 use acta_core::job::FailureKind;
 use acta_core::policy::MAX_PER_CALL;
 use acta_core::store::{

@@ -1,5 +1,6 @@
 //! Why claims end, and what each reason costs.
 
+use acta_core::StoreExt as _;
 use acta_core::history::EndReason;
 use acta_core::internal::{Interruption, timed_out};
 use acta_core::store::{Action, Claim, ClaimOptions, ClaimOutcome, Outcome};
@@ -13,8 +14,7 @@ async fn endings(fixture: &Fixture, id: &JobId) -> Vec<EndReason> {
 }
 
 async fn claim_as_worker(fixture: &Fixture) -> Job {
-    let claim =
-        fixture.store.exchange_with(None, Claim::one(namespace("q"), label("r")), ClaimOptions::new(None, true));
+    let claim = fixture.store.exchange(None, Claim::one(namespace("q"), label("r")), ClaimOptions::new(None, true));
     let ClaimOutcome::Claimed(mut jobs) = claim.await.unwrap().1.outcome else { panic!("nothing was claimed") };
     jobs.remove(0)
 }
@@ -35,11 +35,11 @@ pub async fn a_dead_worker_that_reports_timeouts_loses_its_lease(fixture: Fixtur
     let advice = fixture.store.diagnose(id.clone()).await.unwrap().advice;
     assert!(advice.contains(&format!("last heard from at {}", Fixture::at(69))), "{advice}");
     fixture.pass(1);
-    fixture.store.recover(namespace("q")).await.unwrap();
+    fixture.store.recover(namespace("q"), acta_core::store::Contact::unbroken()).await.unwrap();
     assert!(fixture.settle("q", &first, timed_out()).await.unwrap_err().is_lease_lost());
     fixture.claim_one("q", "other").await;
     fixture.pass(60);
-    fixture.store.recover(namespace("q")).await.unwrap();
+    fixture.store.recover(namespace("q"), acta_core::store::Contact::unbroken()).await.unwrap();
     assert_eq!(endings(&fixture, &id).await, [EndReason::WorkerLost, EndReason::TimedOut]);
 }
 

@@ -1,5 +1,6 @@
 //! Deleting finished jobs before their retention ends.
 
+use acta_core::StoreExt as _;
 use acta_core::store::{Action, Amendment, Amendments, JobUpdate};
 use acta_core::{JobId, State};
 

@@ -1,7 +1,7 @@
 //! The parts of the model that can grow: attributes, settings, record pages and causes.
 
 use acta_core::explain::CauseCode;
-use acta_core::store::{Action, Define, Delivered, JobBatch, JobQuery, JobSpec, Record, RecordKind, RecordQuery};
+use acta_core::store::{Action, Delivered, JobBatch, JobQuery, JobSpec, Record, RecordKind, RecordQuery};
 use acta_core::{JobId, QueueConfig, QueueSettings, Span, Timestamp};
 
 use crate::fixture::{Fixture, json, label, namespace, new_job};
@@ -44,7 +44,7 @@ pub async fn settings_are_compared_and_swapped_as_a_whole(fixture: Fixture) {
     assert_eq!((job.max_attempts, job.lease_expires_at), (7, Some(Fixture::at(60))));
 
     let settings = QueueSettings { lease: Some(Span::from_millis(5_000)), retention: None };
-    store.define(Define::Queue(queue(), settings)).await.unwrap();
+    crate::fixture::set_defaults(&**store, queue(), settings).await.unwrap();
     assert_eq!(store.swap_config(queue(), first, config("{}")).await, Ok(false));
     assert_eq!(store.config(queue()).await, Ok(config(r#"{"lease": "5s", "maxAttempts": 7}"#)));
 }

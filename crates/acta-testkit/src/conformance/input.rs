@@ -1,6 +1,7 @@
 //! Input is stored verbatim, or rejected with the location of the error.
 
-use acta_core::store::{Define, JobFilter, JobSpec, QueueFilter};
+use acta_core::StoreExt as _;
+use acta_core::store::{JobFilter, JobSpec, QueueFilter};
 use acta_core::{Backoff, Definition, Item, Json, Label, Name, Namespace, Span, State};
 
 use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
@@ -115,7 +116,7 @@ pub async fn names_that_differ_by_case_are_refused(fixture: Fixture) {
     fixture.add_one("plain", named("Report")).await;
     assert!(fixture.try_add("plain", vec![named("report")]).await.unwrap_err().is_invalid());
     let definition = Definition::new(Name::new("name", "REPORT").unwrap());
-    assert!(fixture.store.define(Define::Job(definition)).await.unwrap_err().is_invalid());
+    assert!(fixture.store.define(definition).await.unwrap_err().is_invalid());
     for bad in ["../x", "queues/a/b", "a b", "", "queues/", "é", "a\0"] {
         assert!(bad.parse::<Namespace>().is_err(), "{bad}");
     }
@@ -161,7 +162,7 @@ pub async fn invalid_job_fails_the_batch(fixture: Fixture) {
 pub async fn fifo_queues_reject_priorities(fixture: Fixture) {
     let name = Name::new("name", "urgent").unwrap();
     let definition = Definition { priority: Some(90), ..Definition::new(name.clone()) };
-    fixture.store.define(Define::Job(definition)).await.unwrap();
+    fixture.store.define(definition).await.unwrap();
     for path in [Q, "transactions/q"] {
         let direct = spec! { priority: Some(50), ..new_job() };
         assert!(fixture.try_add(path, vec![direct]).await.unwrap_err().is_invalid());
@@ -205,7 +206,7 @@ pub async fn definition_supplies_defaults(fixture: Fixture) {
         backoff: Some(Backoff::None),
         ..Definition::new(name.clone())
     };
-    fixture.store.define(Define::Job(definition)).await.unwrap();
+    fixture.store.define(definition).await.unwrap();
     let named = spec! { name: Some(name), ..new_job() };
     let own = spec! {
         lane: Some(label("M")),

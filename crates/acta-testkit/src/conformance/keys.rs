@@ -1,5 +1,6 @@
 //! Deduplication keys.
 
+use acta_core::StoreExt as _;
 use acta_core::job::FailureKind;
 use acta_core::store::{Action, Dedup, Failure, JobSpec, Outcome};
 use acta_core::{Name, State};
@@ -79,7 +80,7 @@ pub async fn key_expires_with_the_tombstone(fixture: Fixture) {
         }
     }
     fixture.pass(1);
-    fixture.store.recover(namespace("transactions/expired")).await.unwrap();
+    fixture.store.recover(namespace("transactions/expired"), acta_core::store::Contact::unbroken()).await.unwrap();
     let add = async |key: &str| {
         let path = format!("transactions/{key}");
         fixture.try_add(&path, vec![with_key(key)]).await.unwrap().remove(0)

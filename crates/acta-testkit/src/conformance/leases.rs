@@ -1,11 +1,10 @@
 //! Leases, heartbeats, lost leases and job expiry.
 
+use acta_core::StoreExt as _;
 use acta_core::explain::CauseCode;
 use acta_core::history::EventKind;
 use acta_core::job::FailureKind;
-use acta_core::store::{
-    Action, Claim, Claimant, Define, EmptyReason, Failure, JobSpec, JobUpdate, Outcome, QueueFilter,
-};
+use acta_core::store::{Action, Claim, Claimant, EmptyReason, Failure, JobSpec, JobUpdate, Outcome, QueueFilter};
 use acta_core::{Definition, Name, QueueSettings, Span, State};
 
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job};
@@ -187,10 +186,10 @@ pub async fn lease_duration_follows_precedence(fixture: Fixture) {
     let named = spec! { name: Some(name.clone()), ..new_job() };
     assert_eq!(lease_of(&fixture, named.clone(), None).await, 180, "default for the queue kind");
     let settings = QueueSettings { lease: seconds(40), ..QueueSettings::default() };
-    fixture.store.define(Define::Queue(namespace("plain"), settings)).await.unwrap();
+    crate::fixture::set_defaults(&*fixture.store, namespace("plain"), settings).await.unwrap();
     assert_eq!(lease_of(&fixture, named.clone(), None).await, 40, "queue setting");
     let definition = Definition { lease: seconds(30), ..Definition::new(name) };
-    fixture.store.define(Define::Job(definition)).await.unwrap();
+    fixture.store.define(definition).await.unwrap();
     assert_eq!(lease_of(&fixture, named.clone(), None).await, 30, "definition setting");
     let own = spec! { lease: seconds(20), ..named };
     assert_eq!(lease_of(&fixture, own.clone(), None).await, 20, "job setting");
@@ -219,8 +218,8 @@ pub async fn recover_requeues_without_claiming(fixture: Fixture) {
     let job = fixture.claim_for(Q, "r", 1).await;
     let due = fixture.add_one(Q, spec! { run_at: Some(Fixture::at(2)), ..new_job() }).await;
     fixture.pass(2);
-    assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(2));
-    assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(0));
+    assert_eq!(fixture.store.recover(namespace(Q), acta_core::store::Contact::unbroken()).await, Ok(2));
+    assert_eq!(fixture.store.recover(namespace(Q), acta_core::store::Contact::unbroken()).await, Ok(0));
     assert_eq!((fixture.state(&lapsed).await, fixture.state(&due).await), (State::Ready, State::Ready));
     let item = fixture.item(&lapsed).await;
     assert_eq!((item.lost_leases, item.attempts, item.fence), (Some(1), 1, Some(1)));
@@ -274,7 +273,7 @@ pub async fn expired_job_is_never_claimed(fixture: Fixture) {
     fixture.pass(10);
     assert_eq!(fixture.store.diagnose(jobs[0].clone()).await.unwrap().reason, CauseCode::Expired);
     assert_eq!(ids(&fixture.claim(Q, "r", 10).await), jobs[1_005..]);
-    assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(5));
+    assert_eq!(fixture.store.recover(namespace(Q), acta_core::store::Contact::unbroken()).await, Ok(5));
 }
 
 /// One call promotes at most 1,000 due jobs, ordered by due time and then position.
@@ -284,11 +283,11 @@ pub async fn promotion_is_limited_to_a_thousand_due_jobs(fixture: Fixture) {
     jobs.push(due(10));
     let jobs = fixture.add(Q, jobs).await;
     fixture.pass(30);
-    assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(1_000));
+    assert_eq!(fixture.store.recover(namespace(Q), acta_core::store::Contact::unbroken()).await, Ok(1_000));
     assert_eq!(fixture.state(&jobs[1_005]).await, State::Ready, "the earliest due time comes first");
     assert_eq!(fixture.state(&jobs[998]).await, State::Ready, "position breaks ties");
     assert_eq!(fixture.state(&jobs[999]).await, State::Scheduled);
-    assert_eq!(fixture.store.recover(namespace(Q)).await, Ok(6));
+    assert_eq!(fixture.store.recover(namespace(Q), acta_core::store::Contact::unbroken()).await, Ok(6));
 }
 
 /// The message counts the lost leases in words.

@@ -1,5 +1,6 @@
 //! Concurrency and rate limits.
 
+use acta_core::StoreExt as _;
 use acta_core::store::{Claim, ClaimOutcome, EmptyReason, JobSpec};
 use acta_core::{JobId, Name, Timestamp};
 

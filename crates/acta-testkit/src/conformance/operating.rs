@@ -1,9 +1,10 @@
 //! Operator actions: cancel, pause, restart, postpone, prune and list.
 
+use acta_core::StoreExt as _;
 use acta_core::explain::CauseCode;
 use acta_core::job::FailureKind;
 use acta_core::store::{
-    Action, Claimant, Define, Failure, Hold, JobFilter, LaneFilter, Operation, Outcome, QueueFilter, Settlement, Wave,
+    Action, Claimant, Failure, Hold, JobFilter, LaneFilter, Operation, Outcome, QueueFilter, Settlement, Wave,
 };
 use acta_core::{Definition, Job, Name, QueueSettings, Span, State};
 
@@ -43,7 +44,7 @@ pub async fn only_success_overrides_a_cancel_request(fixture: Fixture) {
     fixture.pass(2);
     let asked = fixture.act(Q, &id, CANCEL).await.unwrap();
     assert_eq!((asked.state, asked.cancel_requested), (State::Claimed, true));
-    fixture.store.recover(namespace(Q)).await.unwrap();
+    fixture.store.recover(namespace(Q), acta_core::store::Contact::unbroken()).await.unwrap();
     assert_eq!(fixture.state(&id).await, State::Cancelled);
     assert!(fixture.settle(Q, &job, Outcome::Succeeded(None)).await.unwrap_err().is_lease_lost());
 }
@@ -212,13 +213,10 @@ pub async fn definitions_and_reasons_are_bounded(fixture: Fixture) {
         Definition { priority: Some(101), ..Definition::new(name) },
     ];
     for definition in bad {
-        assert!(
-            fixture.store.define(Define::Job(definition.clone())).await.unwrap_err().is_invalid(),
-            "{definition:?}"
-        );
+        assert!(fixture.store.define(definition.clone()).await.unwrap_err().is_invalid(), "{definition:?}");
     }
     let settings = QueueSettings { lease: Some(Span::from_millis(0)), ..QueueSettings::default() };
-    assert!(fixture.store.define(Define::Queue(namespace(Q), settings)).await.unwrap_err().is_invalid());
+    assert!(crate::fixture::set_defaults(&*fixture.store, namespace(Q), settings).await.unwrap_err().is_invalid());
     let id = fixture.add_one(Q, new_job()).await;
     let operation = Operation {
         namespace: namespace(Q),
@@ -352,7 +350,7 @@ pub async fn every_final_state_is_pruned_after_its_retention(fixture: Fixture) {
     let day = 86_400;
     let name = Name::new("name", "short").unwrap();
     let definition = Definition { retention: Some(Span::from_millis(day * 1_000)), ..Definition::new(name.clone()) };
-    fixture.store.define(Define::Job(definition)).await.unwrap();
+    fixture.store.define(definition).await.unwrap();
     let jobs = vec![
         new_job(),
         new_job(),
@@ -367,7 +365,7 @@ pub async fn every_final_state_is_pruned_after_its_retention(fixture: Fixture) {
     fixture.settle(Q, &claimed[1], Outcome::Failed(Failure::new(FailureKind::Business, "no"))).await.unwrap();
     fixture.act(Q, &jobs[2], CANCEL).await.unwrap();
     fixture.pass(1);
-    fixture.store.recover(namespace(Q)).await.unwrap();
+    fixture.store.recover(namespace(Q), acta_core::store::Contact::unbroken()).await.unwrap();
     let short = fixture.claim_one(Q, "r").await;
     assert_eq!(short.identity.id, jobs[4]);
     fixture.done(Q, &short).await;
@@ -383,7 +381,7 @@ pub async fn every_final_state_is_pruned_after_its_retention(fixture: Fixture) {
     assert_eq!(ids(&fixture.all(Q).await.into_iter().map(|found| found.job).collect::<Vec<_>>()), jobs[5..]);
     assert!(fixture.store.job(jobs[1].clone()).await.unwrap_err().is_not_found());
     let settings = QueueSettings { retention: Some(Span::from_millis(1_000)), ..QueueSettings::default() };
-    fixture.store.define(Define::Queue(namespace(Q), settings)).await.unwrap();
+    crate::fixture::set_defaults(&*fixture.store, namespace(Q), settings).await.unwrap();
     fixture.act(Q, &jobs[5], CANCEL).await.unwrap();
     fixture.pass(1);
     assert_eq!(prune().await, 1, "its queue's retention");
@@ -394,7 +392,7 @@ pub async fn batch_settled_jobs_keep_individual_retention(fixture: Fixture) {
     const DAY: i64 = 86_400;
     let name = Name::new("name", "short").unwrap();
     let retention = Some(Span::from_millis(DAY * 1_000));
-    fixture.store.define(Define::Job(Definition { retention, ..Definition::new(name.clone()) })).await.unwrap();
+    fixture.store.define(Definition { retention, ..Definition::new(name.clone()) }).await.unwrap();
     let prune = async |most| fixture.store.prune(namespace(Q), most).await.unwrap().0;
     for _ in 0..2 {
         fixture.add(Q, (0..119).map(|_| new_job()).collect()).await;

@@ -1,10 +1,10 @@
 //! Changes of retention.
 
 use acta_core::internal::{request_key, sha256};
-use acta_core::store::{Action, Amendment, Amendments, Define, Delivered, JobSpec, Outcome};
+use acta_core::store::{Action, Amendment, Amendments, Delivered, JobSpec, Outcome};
 use acta_core::{Definition, JobId, Name, QueueSettings, Span, State};
 
-use crate::fixture::{Fixture, json, namespace, new_job, with_key};
+use crate::fixture::{Fixture, json, namespace, new_job, set_defaults, with_key};
 use crate::spec;
 use crate::workflows::{after, plain, rejected};
 
@@ -13,11 +13,11 @@ const DAY: i64 = 86_400;
 /// Sets the retention of the queue `q`, or of a definition.
 async fn retain(fixture: &Fixture, name: Option<&Name>, seconds: i64) {
     let retention = Some(Span::from_millis(seconds * 1_000));
-    let define = match name {
-        Some(name) => Define::Job(Definition { retention, ..Definition::new(name.clone()) }),
-        None => Define::Queue(namespace("q"), QueueSettings { lease: None, retention }),
+    let set = match name {
+        Some(name) => fixture.store.define(Definition { retention, ..Definition::new(name.clone()) }).await,
+        None => set_defaults(&*fixture.store, namespace("q"), QueueSettings { lease: None, retention }).await,
     };
-    fixture.store.define(define).await.unwrap();
+    set.unwrap();
 }
 
 async fn finish(fixture: &Fixture, name: Option<&Name>) -> JobId {

@@ -1,5 +1,6 @@
 //! Limits that several queues share.
 
+use acta_core::StoreExt as _;
 use acta_core::explain::CauseCode;
 use acta_core::store::{Claim, EmptyReason, Hold};
 use acta_core::{Name, Namespace, State};
@@ -33,7 +34,7 @@ pub async fn two_queues_that_join_one_form_a_single_group(fixture: Fixture) {
     }
     fixture.claim_one("c", "r").await;
     assert!(fixture.claim("a", "r", 1).await.is_empty() && fixture.claim("b", "r", 1).await.is_empty());
-    let stored = fixture.store.export(None).await.unwrap().common.policies;
+    let stored = fixture.store.common().await.unwrap().policies;
     let with_numbers = stored.iter().filter(|(_, policy)| policy.limits[0].quota.concurrency.is_some());
     assert!(with_numbers.map(|(queue, _)| queue).eq([&namespace("a")]), "{stored:?}");
 }

@@ -1,5 +1,6 @@
 //! When one of Acta's workers loses its claims, and what that costs their jobs.
 
+use acta_core::StoreExt as _;
 use acta_core::history::EndReason;
 use acta_core::internal::{Holder, HolderId, timed_out};
 use acta_core::store::{Action, Amendment, Amendments, Claim, ClaimOptions, ClaimOutcome, Contact, Outcome};
@@ -18,7 +19,7 @@ async fn claim_as(fixture: &Fixture, number: u8, is_behind_server: bool) -> Job 
     let mut options = ClaimOptions::new(None, true);
     options.holder = Some(Holder::new(id(number), is_behind_server));
     let claim = Claim { lease: Some(Span::from_millis(20_000)), ..Claim::one(namespace("q"), label("host~1")) };
-    let answer = fixture.store.exchange_with(None, claim, options).await.unwrap().1;
+    let answer = fixture.store.exchange(None, claim, options).await.unwrap().1;
     let ClaimOutcome::Claimed(mut jobs) = answer.outcome else { panic!("nothing was claimed") };
     assert_eq!(fixture.found(&jobs[0].identity.id).await.job, jobs[0]);
     jobs.remove(0)
@@ -38,7 +39,7 @@ fn contact(fixture: &Fixture, seconds: i64, is_server: bool) -> Contact {
 }
 
 async fn is_taken(fixture: &Fixture, job: &Job, contact: Contact) -> bool {
-    fixture.store.recover_with(namespace("q"), contact).await.unwrap();
+    fixture.store.recover(namespace("q"), contact).await.unwrap();
     !fixture.state(&job.identity.id).await.is_held()
 }
 

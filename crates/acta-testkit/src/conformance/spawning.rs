@@ -1,8 +1,9 @@
 //! Children, and the parents that wait for them.
 
 use acta_core::State::{Blocked, Cancelled, Claimed, Ready, Waiting};
+use acta_core::StoreExt as _;
 use acta_core::explain::CauseCode;
-use acta_core::store::{Action, Define, JobUpdate, Outcome, Restart};
+use acta_core::store::{Action, JobUpdate, Outcome, Restart};
 use acta_core::workflow::{LinkQuery, LinkStatus, MAX_DEPTH, MAX_SPAWNED, Relation, wait_for_children};
 use acta_core::{Definition, JobId, Name};
 
@@ -57,13 +58,13 @@ pub async fn a_parent_wakes_once_however_its_children_end(fixture: Fixture) {
     fixture.claim_for("rows", "dead", 10).await;
     fixture.act("rows", &children[3], Action::Cancel { force: false }).await.unwrap();
     fixture.pass(5);
-    fixture.store.recover(namespace("rows")).await.unwrap();
+    fixture.store.recover(namespace("rows"), acta_core::store::Contact::unbroken()).await.unwrap();
     assert_eq!(fixture.settled([&parent]).await, [Waiting]);
     let diagnosis = fixture.store.diagnose(parent.clone()).await.unwrap();
     assert_eq!((diagnosis.reason, &diagnosis.causes[0].blockers[..]), (CauseCode::WaitingForChildren, &children[2..3]));
 
     fixture.pass(5);
-    fixture.store.recover(namespace("rows")).await.unwrap();
+    fixture.store.recover(namespace("rows"), acta_core::store::Contact::unbroken()).await.unwrap();
     let woken = fixture.claim_one("parents", "r").await;
     assert_eq!((woken.standing.fence, woken.standing.attempts), (2, 1));
     assert_eq!(
@@ -136,7 +137,7 @@ pub async fn cancelling_a_parent_cancels_all_but_its_detached_children(fixture: 
 /// Not by `after`, not through a lane, and not through deduplication.
 pub async fn a_child_cannot_wait_for_its_parent(fixture: Fixture) {
     let definition = Definition { lane: Some(label("l")), ..Definition::new(Name::trusted("in-lane")) };
-    fixture.store.define(Define::Job(definition)).await.unwrap();
+    fixture.store.define(definition).await.unwrap();
     let [id, outsider] =
         fixture.link("q", [plain().lane("l").unique("root").named("p"), after(&["p"]).lane("l")]).await;
     let parent = fixture.claim_one("q", "r").await;

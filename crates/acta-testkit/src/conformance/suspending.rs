@@ -1,5 +1,6 @@
 //! The breaker, and jobs that run apart.
 
+use acta_core::StoreExt as _;
 use acta_core::explain::{CauseCode, Suspension};
 use acta_core::internal::gate::Gate;
 use acta_core::job::FailureKind;

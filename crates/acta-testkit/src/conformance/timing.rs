@@ -1,5 +1,6 @@
 //! The recorded times of claims and steps, and waits that are resolved from only a few steps.
 
+use acta_core::StoreExt as _;
 use acta_core::internal::life::{EntryTimes, LifeParts, StepTimes};
 use acta_core::internal::{Excerpt, SavedSteps, WaitAnswer, WaitCall, WaitQuestion, resolve};
 use acta_core::store::{Action, Claimant, Hold, JobUpdate, Outcome, Report};

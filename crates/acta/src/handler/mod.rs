@@ -6,6 +6,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta_core::StoreExt as _;
 use acta_core::history::EndReason;
 use acta_core::internal::{Interruption, Plan};
 use acta_core::job::FailureKind;

@@ -27,8 +27,8 @@ impl TestClock {
 /// prunes nothing, because a test looks at its jobs after it has skipped their retention.
 pub async fn catch_up(ledger: &Ledger) -> Result<Option<Timestamp>> {
     Scheduler::new(ledger).with_stored().tick().await?;
-    for queue in ledger.store().due_queues().await? {
-        ledger.store().recover(queue?).await?;
+    for queue in ledger.store().due_queues(None).await? {
+        ledger.store().recover(queue?, acta_core::store::Contact::unbroken()).await?;
     }
     ledger.follow_links().await?;
     ledger.deliver_failures(None, std::time::Duration::from_secs(1)).await?;

@@ -60,9 +60,9 @@ impl Ledger {
     /// Processes a queue's due jobs.
     pub(crate) async fn recover(&self, queue: Namespace) -> Result<usize> {
         if !self.knows_holders() {
-            return self.store().recover(queue).await;
+            return self.store().recover(queue, Contact::unbroken()).await;
         }
-        self.note_call(self.store().recover_with(queue, self.contact()).await)
+        self.note_call(self.store().recover(queue, self.contact()).await)
     }
 
     /// Completes the options of a claim by this worker, or by another kind of claimer.

@@ -62,8 +62,7 @@ async fn pass(ledger: &Ledger, only: Option<&[Namespace]>, mut purges: bool) -> 
     loop {
         let due = match only {
             Some([queue]) => vec![Ok(queue.clone())],
-            Some(queues) => ledger.note_call(store.due_among(queues.to_vec()).await)?.into_iter().map(Ok).collect(),
-            None => ledger.note_call(store.due_queues().await)?,
+            _ => ledger.note_call(store.due_queues(only.map(<[_]>::to_vec)).await)?,
         };
         for queue in due {
             match async { ledger.recover(queue.clone()?).await.and(queue) }.await {
@@ -135,6 +134,6 @@ impl Ledger {
     /// The part of [`Ledger::maintain`] that changes no job, such as deleting the expired receipts of requests.
     #[doc(hidden)]
     pub async fn tidy(&self) -> Result<()> {
-        self.store().due_among(Vec::new()).await.map(drop)
+        self.store().due_queues(Some(Vec::new())).await.map(drop)
     }
 }

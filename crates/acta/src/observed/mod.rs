@@ -14,8 +14,7 @@ use std::time::Instant;
 use acta_core::job::FailureKind;
 #[allow(clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
 use acta_core::{
-    explain::*, history::Entry, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*,
-    workflow::*, *,
+    explain::*, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
 };
 use tracing::Instrument as _;
 
@@ -174,14 +173,6 @@ fn count_claimed(durations: &Durations, namespace: &Namespace, answer: &ClaimAns
     }
 }
 
-async fn claimed(
-    durations: &Durations,
-    queue: Namespace,
-    claim: impl Future<Output = Result<ClaimAnswer>> + Send,
-) -> Result<ClaimAnswer> {
-    call("claim", Some(&queue), claim).await.inspect(|answer| count_claimed(durations, &queue, answer))
-}
-
 async fn settled(
     (queue, labels): (Namespace, Vec<&'static str>),
     settle: impl Future<Output = Result<Vec<Result<SettleAnswer>>>> + Send,
@@ -203,18 +194,18 @@ async fn exchanged(
 /// The `verb` label of a method. Variants of the same call share a label.
 fn verb(method: &'static str) -> &'static str {
     match method {
-        "outline" => "job",
-        "find_steps" | "journals" | "transactions" => "steps",
+        "find_job" => "job",
+        "find_steps" | "transactions" => "steps",
+        "link_pages" => "links",
+        "count_children" => "child_counts",
         "diagnose" => "explain",
         "oldest_ready" => "search",
         "config" | "policies" => "policy",
         "swap_config" => "swap_policy",
         "existing" => "queues",
-        "recover_with" => "recover",
         "record_page" => "records",
         "close_deliveries" => "deliver",
-        "export_parts" => "export",
-        "import_parts" => "import",
+        "common" => "export",
         method => method,
     }
 }
@@ -231,20 +222,14 @@ fn queue_in(argument: &dyn Any) -> Option<&Namespace> {
 /// Generates the body of each method. Methods that add, claim or settle jobs also count those jobs.
 macro_rules! observe {
     ($this:ident.add($batch:ident)) => { added(&$batch.namespace.clone(), $this.store.add($batch)).await };
-    ($this:ident.add_if($batch:ident, $record:ident)) => { added(&$batch.namespace.clone(), $this.store.add_if($batch, $record)).await };
     ($this:ident.add_once($queue:ident, $jobs:ident)) => { delivered(&$queue.clone(), $this.store.add_once($queue, $jobs)).await };
     ($this:ident.add_request($batch:ident, $key:ident)) => { delivered(&$batch.namespace.clone(), $this.store.add_request($batch, $key)).await };
-    ($this:ident.claim($claim:ident)) => { claimed(&$this.durations, $claim.namespace.clone(), $this.store.claim($claim)).await };
     ($this:ident.settle($wave:ident)) => { settled(outcomes(&$this.durations, &$wave), $this.store.settle($wave)).await };
-    ($this:ident.exchange($wave:ident, $claim:ident)) => { exchanged(&$this.durations, outcomes(&$this.durations, &$wave), $this.store.exchange($wave, $claim)).await };
-    ($this:ident.exchange_once($wave:ident, $claim:ident, $key:ident)) => {
-        exchanged(&$this.durations, outcomes(&$this.durations, &$wave), $this.store.exchange_once($wave, $claim, $key)).await
-    };
-    ($this:ident.exchange_with($wave:ident, $claim:ident, $options:ident)) => {{
+    ($this:ident.exchange($wave:ident, $claim:ident, $options:ident)) => {{
         let ended = $wave.as_ref().map_or_else(|| ($claim.namespace.clone(), Vec::new()), |wave| outcomes(&$this.durations, wave));
-        exchanged(&$this.durations, ended, $this.store.exchange_with($wave, $claim, $options)).await
+        exchanged(&$this.durations, ended, $this.store.exchange($wave, $claim, $options)).await
     }};
-    ($this:ident.life($id:ident, $parts:ident)) => { call(if $parts.has_history() { "history" } else { "steps" }, None, $this.store.life($id, $parts)).await };
+    ($this:ident.lives($id:ident, $parts:ident)) => { call(if $parts.has_history() { "history" } else { "steps" }, None, $this.store.lives($id, $parts)).await };
     ($this:ident.changed($queue:ident, $seen:ident)) => { $this.store.changed($queue, $seen).await };
     ($this:ident.$method:ident($($argument:ident),*)) => {{
         let queue = None::<&Namespace>$(.or_else(|| queue_in(&$argument)))*.cloned();

@@ -5,6 +5,7 @@
 //!
 //! A public method that one of them calls on its ledger runs with all rights, so check before calling it.
 
+use acta_core::StoreExt as _;
 use acta_core::store::{Claimant, Found};
 use acta_core::{JobId, Label, Namespace, Result};
 

@@ -87,10 +87,10 @@ impl Storage {
             Ok(found) => findings.extend(found),
             Err(error) => findings.push(Finding::new("queues", error.to_string(), "fix the first finding")),
         }
-        if let Ok(all) = store.export(None).await
-            && let Err(Error::Closed { place, why }) = all.common.openness.check(name)
+        if let Ok(common) = store.common().await
+            && let Err(Error::Closed { place, why }) = common.openness.check(name)
         {
-            let fix = match all.common.openness {
+            let fix = match common.openness {
                 Openness::Arriving { .. } => "finish the copy, or abandon it with --give-up and delete this ledger",
                 _ => "use the new ledger; this one is read-only",
             };

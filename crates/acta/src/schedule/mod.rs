@@ -178,7 +178,9 @@ impl Scheduler {
         let Some(tick) = status.pending else { return status.advance(now, is_blocked) };
         // The schedule may have been removed since it was loaded, with its queue, which an add would create again.
         let record = Record::new(RecordKind::Schedule.name(), status.schedule.name.as_str(), &loaded)?;
-        let Some(job) = self.ledger.store().add_if(status.job(Some(tick)), record).await?.pop() else { return Ok(()) };
+        let Some(job) = self.ledger.store().add(status.job(Some(tick)).only_if(record)).await?.pop() else {
+            return Ok(());
+        };
         if !job.created && Some(tick) < status.rewound_from {
             let schedule = status.schedule.name.as_str();
             tracing::warn!(schedule, %tick, job = %job.id, "the clock was set back, and this tick already has a job");

@@ -1,6 +1,6 @@
 //! Schedules that the ledger keeps, for applications that cannot run a scheduler.
 
-use acta_core::internal::{failure_queue, if_supported};
+use acta_core::internal::failure_queue;
 use acta_core::{Error, Label, Name, Namespace, Result, Timestamp};
 use acta_store::internal::health::Health;
 use futures_util::StreamExt;
@@ -113,7 +113,7 @@ impl Ledger {
 
     /// Withdraws the stored schedules of a deleted queue and of its failure queue. Returns whether they had any.
     pub(crate) async fn withdraw_schedules(&self, queue: &Namespace) -> Result<bool> {
-        let mut schedules = if_supported(self.stored_schedules().await)?;
+        let mut schedules = self.stored_schedules().await?;
         let is_deleted = |other: &Namespace| other == queue || failure_queue::source(other).as_ref() == Some(queue);
         schedules.retain(|status| is_deleted(&status.schedule.queue));
         for ScheduleStatus { schedule, .. } in &schedules {

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acta_core::internal::if_supported;
 use acta_core::store::{JobQuery, JobSpec};
 use acta_core::{Error, Job, Namespace, QueueConfig, Result, State};
 use serde_json::Value;
@@ -99,7 +98,7 @@ impl Ledger {
         if self.is_remote() || recent.is_some_and(|reading| reading.schema.as_ref().is_none_or(&fit)) {
             return Ok(None);
         }
-        Ok(if_supported(Box::pin(self.policy(queue)).await)?.1)
+        Ok(Box::pin(self.policy(queue)).await?.1)
     }
 
     /// Refuses new jobs if one does not fit the queue's schema.

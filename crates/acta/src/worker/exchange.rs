@@ -187,7 +187,7 @@ impl Exchange {
         let wave = (!settlements.is_empty() || !self.is_idle)
             .then(|| Wave { namespace: queue.namespace.clone(), settlements });
         let options = queue.ledger.identify(options, Some(self.id));
-        queue.ledger.note_call(queue.store.exchange_with(wave, Claim { why, ..claim }, options).await)
+        queue.ledger.note_call(queue.store.exchange(wave, Claim { why, ..claim }, options).await)
     }
 
     /// An outlook for each claim. After an error there are none, so that the claims themselves report the error.

@@ -54,7 +54,11 @@ fn worker(ledger: &Ledger) -> Worker {
 }
 
 async fn assert_hidden(ledger: &Ledger) {
-    let stored = format!("{:?}", ledger.store().export(Some(Pay::QUEUE.parse().unwrap())).await.unwrap());
+    let stored = (
+        ledger.store().common().await,
+        acta_core::internal::parts::contents(&**ledger.store(), Pay::QUEUE.parse().unwrap()).await,
+    );
+    let stored = format!("{:?}", (stored.0.unwrap(), stored.1.unwrap()));
     assert!(stored.contains("acta.encrypted") && !stored.contains(MARKER), "{stored}");
 }
 

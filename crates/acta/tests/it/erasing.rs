@@ -78,11 +78,11 @@ async fn a_search_says_where_it_matched_and_leaves_out_longer_values() {
 
 /// All that a copy of the ledger would hold.
 async fn dump((fixture, ledger): &(Fixture, Ledger)) -> String {
-    let mut parts = vec![fixture.store.export(None).await.unwrap()];
+    let mut parts = Vec::new();
     for queue in ledger.queues(acta::ops::SummaryOptions::counts()).await.unwrap().queues {
-        parts.push(fixture.store.export(Some(queue.namespace)).await.unwrap());
+        parts.push(acta_core::internal::parts::contents(&*fixture.store, queue.namespace).await.unwrap());
     }
-    format!("{parts:?}")
+    format!("{:?} {parts:?}", fixture.store.common().await.unwrap())
 }
 
 async fn no_copy_remains(both: &(Fixture, Ledger)) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::common::{Bench, Order, Running, with_timeout};
 use acta::{Context, Job, JobError, State, StopReason};
+use acta_core::StoreExt as _;
 use acta_core::store::{Claim, ClaimOutcome, Claimant, Outcome, Settlement, Wave};
 use acta_core::{Json, Label};
 use serde::{Deserialize, Serialize};

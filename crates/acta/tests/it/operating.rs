@@ -237,13 +237,3 @@ async fn an_upload_key_stands_for_a_new_file_once_its_add_is_forgotten() {
         fixture.pass(2 * 3_600);
     }
 }
-
-#[tokio::test]
-async fn a_copy_through_a_store_without_attachments_is_refused() {
-    let crate::common::failing::Failing { fixture, .. } = crate::common::failing::Failing::new();
-    let id = fixture.add_one("q", acta_testkit::fixture::new_job()).await;
-    let wrapper: &dyn acta::Store = &crate::common::Outage::over(std::sync::Arc::clone(&fixture.store));
-    assert!(wrapper.attachments(id).await.unwrap_err().is_unsupported());
-    assert!(wrapper.jobs_with_attachments(acta_testkit::fixture::namespace("q")).await.unwrap_err().is_unsupported());
-    assert!(acta_core::store::check_copy_source(wrapper, acta::Timestamp::MIN).await.unwrap_err().is_unsupported());
-}

@@ -2,7 +2,8 @@
 
 use acta::internal::phases::phases;
 use acta::internal::timeline::Timeline;
-use acta_core::internal::life::{Life, LifeParts, untimed};
+use acta_core::StoreExt as _;
+use acta_core::internal::life::{EntryTimes, Life, LifeParts, StepTimes};
 use acta_core::job::FailureKind;
 use acta_core::store::{Action, Claimant, Failure, Hold, JobUpdate, Outcome, Report};
 use acta_core::{Job, JobId, Json, Name};
@@ -25,11 +26,11 @@ async fn life(fixture: &Fixture, id: &JobId) -> Vec<String> {
 
 /// As if an earlier release had run the job.
 async fn old_life(fixture: &Fixture, id: &JobId) -> Vec<String> {
-    describe(
-        fixture,
-        &fixture.found(id).await.job,
-        &untimed(&*fixture.store, id.clone(), LifeParts::All).await.unwrap(),
-    )
+    let mut life = fixture.store.life(id.clone(), LifeParts::All).await.unwrap();
+    life.pauses.clear();
+    life.history.iter_mut().for_each(|(_, times)| *times = EntryTimes::default());
+    life.steps.iter_mut().for_each(|step| step.times = StepTimes::default());
+    describe(fixture, &fixture.found(id).await.job, &life)
 }
 
 #[tokio::test]

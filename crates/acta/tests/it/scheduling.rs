@@ -261,9 +261,9 @@ macro_rules! race {
         $this.0.store().delete_queue($($argument),*).await?;
         Scheduler::new(&$this.0).with_stored().tick().await
     }};
-    ($this:ident.add_if($($argument:ident),*)) => {{
+    ($this:ident.add($batch:ident)) => {{
         $this.0.queue("q")?.delete(true).await?;
-        $this.0.store().add_if($($argument),*).await
+        $this.0.store().add($batch).await
     }};
     ($this:ident.$method:ident($($argument:ident),*)) => { $this.0.store().$method($($argument),*).await };
 }
@@ -273,8 +273,7 @@ const _: () = {
     use std::path::PathBuf;
 
     use acta_core::{
-        explain::*, history::Entry, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*,
-        workflow::*, *,
+        explain::*, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
     };
 
     impl Store for Racing {

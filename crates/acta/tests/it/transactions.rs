@@ -131,7 +131,7 @@ async fn state(ledger: &Ledger, id: &JobId) -> State {
 async fn jobs(ledger: &Ledger) -> u64 {
     let mut jobs = 0;
     for (queue, tallies) in ledger.store().queues(QueueFilter::default()).await.unwrap().queues {
-        let contents = ledger.store().export(Some(queue.namespace)).await.unwrap().contents.unwrap();
+        let contents = acta_core::internal::parts::contents(&**ledger.store(), queue.namespace).await.unwrap();
         assert_eq!(checks::contradictions(&contents, &tallies), []);
         jobs += tallies.values().sum::<u64>();
     }

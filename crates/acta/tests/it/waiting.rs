@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::common::{Bench, Order, Running, drain, with_timeout};
 use acta::{Context, State};
+use acta_core::StoreExt as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 

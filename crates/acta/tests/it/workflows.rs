@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use acta::ops::LinkStatus;
 use acta::testing::TestLedger;
 use acta::{Context, Job, JobError, JobSet, State, Worker};
+use acta_core::StoreExt as _;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{Bench, Order, Running};

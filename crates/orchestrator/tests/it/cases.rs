@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use crate::common::{Ended, Fixture};
+use acta_core::StoreExt as _;
 use acta_testkit::block_on;
 
 const PROVIDERS: [&str; 2] = ["sqlite", "file"];

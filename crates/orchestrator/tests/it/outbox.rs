@@ -67,7 +67,7 @@ fn cancel_and_prune(fixture: &Fixture) -> Vec<(usize, String)> {
     let ids = page.jobs.iter().map(|found| found.job.identity.id.clone()).collect();
     let namespace: acta_core::Namespace = "transactions/orders".parse().unwrap();
     let settings = acta_core::QueueSettings { retention: Some(acta_core::Span::from_millis(0)), ..Default::default() };
-    block_on(store.define(acta_core::store::Define::Queue(namespace.clone(), settings))).unwrap();
+    block_on(acta_testkit::fixture::set_defaults(&*store, namespace.clone(), settings)).unwrap();
     let cancel = Operation {
         namespace: namespace.clone(),
         ids,

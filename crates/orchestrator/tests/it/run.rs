@@ -5,6 +5,7 @@ use std::process::{Child, Command};
 
 use crate::common::{Fixture, until, wait};
 use acta_core::State;
+use acta_core::StoreExt as _;
 use acta_core::store::{Claim, JobQuery};
 use acta_testkit::block_on;
 use acta_testkit::process::kill;

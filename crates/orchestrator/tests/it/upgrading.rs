@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 
+use acta_core::StoreExt as _;
 use acta_core::{Clock as _, Format, SystemClock};
 use acta_testkit::block_on;
 use acta_testkit::postgres::{program, sql};

@@ -12,6 +12,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use crate::common::Fixture;
+use acta_core::StoreExt as _;
 use acta_core::history::Entry;
 use acta_core::store::{Dedup, JobBatch, JobSpec};
 use acta_core::{Job, JobId, Json, Label, Name, Namespace, State};

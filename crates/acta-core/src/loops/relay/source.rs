@@ -120,14 +120,9 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     /// Schedules a rejected row for a retry after `delay` and parks the rows `behind` it. Skips locked rows.
     async fn defer(&self, row: &Row, behind: &[i64], delay: Span, error: &str) -> Result<()>;
     /// Each deduplication key of the deferred and parked rows: the stored name of its queue, the key, and the first id.
-    async fn waiting_keys(&self) -> Result<Vec<(String, String, i64)>> {
-        Ok(Vec::new())
-    }
+    async fn waiting_keys(&self) -> Result<Vec<(String, String, i64)>>;
     /// Defers pending rows that wait for an earlier row with their key. That does not count as a rejection.
-    async fn postpone(&self, ids: &[i64], delay: Span) -> Result<()> {
-        let _ = (ids, delay);
-        Ok(())
-    }
+    async fn postpone(&self, ids: &[i64], delay: Span) -> Result<()>;
     /// Quarantines the row and unblocks its lane. Skips locked rows.
     async fn quarantine(&self, row: &Row, reason: &Reason) -> Result<()>;
     /// Returns backlog statistics.
@@ -135,17 +130,11 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     /// Lists quarantined rows, ordered by id.
     async fn quarantined(&self, filter: &QuarantineFilter) -> Result<Vec<Quarantined>>;
     /// The quarantined rows with one of these deduplication keys: the stored name of the queue, the key, and the id.
-    async fn quarantined_with(&self, keys: &[&str]) -> Result<Vec<(String, String, i64)>> {
-        let _ = keys;
-        Ok(Vec::new())
-    }
+    async fn quarantined_with(&self, keys: &[&str]) -> Result<Vec<(String, String, i64)>>;
     /// Requeues quarantined rows under new message ids. Returns the number requeued.
     async fn requeue(&self, rows: &[Requeue]) -> Result<u64>;
     /// Replaces the payload of a row that is still in quarantine. Returns whether it did.
-    async fn correct(&self, row: &Row, payload: &crate::value::Json) -> Result<bool> {
-        let _ = (row, payload);
-        Err(crate::value::Error::unsupported("correct"))
-    }
+    async fn correct(&self, row: &Row, payload: &crate::value::Json) -> Result<bool>;
     /// Archives quarantined rows before they are discarded.
     async fn keep(&self, ids: &[i64], why: &DiscardAudit) -> Result<()>;
     /// Deletes quarantined rows. Returns the number deleted.

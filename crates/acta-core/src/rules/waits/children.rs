@@ -1,6 +1,7 @@
 //! Waits for children, and the failed children that a handler has not looked at.
 
 use super::{Lookup, Outcomes, OutcomesNote, PendingWait, Resolver, WaitAnswer, WaitCall};
+use crate::interface::StoreExt as _;
 use crate::interface::{Link, LinkQuery, Relation, Spawned, Store};
 use crate::model::steps::{StepKind, StepName};
 use crate::model::{CHILDREN_SIGNAL, ChildCounts, LinkStatus};

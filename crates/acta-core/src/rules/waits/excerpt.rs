@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Resolution, Resolver, SavedSteps, WaitQuestion};
+use crate::interface::StoreExt as _;
 use crate::interface::{FoundStep, StepQuery, Store};
 use crate::model::steps::{StepKind, StepName};
 use crate::value::{JobId, Json, Result, Timestamp};

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::interface::StoreExt as _;
 use crate::interface::{Link, LinkPage, LinkQuery, Relation, Store};
 use crate::model::{ChildCounts, Exception, FailureKind, LinkStatus};
 use crate::value::{Error, JobId, Json, Result, Timestamp};

@@ -1,5 +1,6 @@
 //! What a page shows of a sandbox, and which moves it offers.
 
+use acta_core::StoreExt as _;
 use acta_core::explain::CauseCode;
 use acta_core::{Clock, Job, Label, Result, State};
 

@@ -69,7 +69,7 @@ impl Sandbox {
             return Ok(());
         }
         let before = self.jobs.clone();
-        self.store().recover(self.queue.clone()).await?;
+        self.store().recover(self.queue.clone(), acta_core::store::Contact::unbroken()).await?;
         self.refresh().await?;
         for (before, after) in before.iter().zip(self.jobs.clone()) {
             let name = name_of(&after);

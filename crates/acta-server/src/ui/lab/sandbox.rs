@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
-use acta_core::store::{Action, Define, JobBatch, JobQuery, JobSpec, Operation};
+use acta_core::store::{Action, JobBatch, JobQuery, JobSpec, Operation};
 use acta_core::{
-    Backoff, Clock, Definition, Error, Job, JobId, Json, Label, ManualClock, Name, Namespace, QueueSettings, Result,
+    Backoff, Clock, Definition, Error, Job, JobId, Json, Label, ManualClock, Name, Namespace, QueueConfig, Result,
     Span, State, Store, Timestamp,
 };
 use acta_store::internal::memory_store;
@@ -54,8 +54,9 @@ impl Sandbox {
         let clock = Arc::new(ManualClock::new(Timestamp::MIN));
         let store = memory_store(clock.clone());
         let queue = Namespace::plain(QUEUE)?;
-        let settings = QueueSettings { lease: Some(Span::of(LEASE)), retention: None };
-        store.define(Define::Queue(queue.clone(), settings)).await?;
+        let mut config = QueueConfig::default();
+        config.lease = Some(Span::of(LEASE));
+        store.swap_config(queue.clone(), QueueConfig::default(), config).await?;
         for group in tour.groups {
             let definition = Definition {
                 lane: (group.lane == Lane::OnDefinition).then(|| Label::trusted(group.letter)),
@@ -63,7 +64,7 @@ impl Sandbox {
                 backoff: Some(BACKOFF),
                 ..Definition::new(Name::trusted(group.job))
             };
-            store.define(Define::Job(definition)).await?;
+            store.define(definition).await?;
         }
         let sandbox = Self {
             ledger: Ledger::by_clock(store, clock.clone()),

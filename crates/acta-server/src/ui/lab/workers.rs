@@ -1,5 +1,6 @@
 //! Workers that the reader operates, one store call at a time.
 
+use acta_core::StoreExt as _;
 use acta_core::job::FailureKind;
 use acta_core::store::{
     Claim, ClaimOutcome, Claimant, Failure, Heartbeats, JobUpdate, Outcome, Report, Settlement, Wave,

@@ -19,12 +19,13 @@ use super::cells::{Cells, millis};
 use super::writes::Write;
 use super::{PgRows, most};
 use crate::postgres::codec::{self, get};
+use crate::postgres::links::in_sql;
 use crate::postgres::session::{params, statement};
 use crate::postgres::{admin, limits, records};
 
 impl Rows for PgRows<'_> {
-    fn links(&mut self) -> Option<&mut dyn acta_core::internal::links::Links> {
-        Some(self)
+    fn links(&mut self) -> &mut dyn acta_core::internal::links::Links {
+        self
     }
 
     fn slots(&mut self, _config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {
@@ -429,11 +430,7 @@ impl Rows for PgRows<'_> {
         Ok(usize::try_from(gone).unwrap_or(usize::MAX))
     }
 
-    fn record(&mut self, entry: &Entry) -> Result<()> {
-        self.record_timed(entry, EntryTimes::default())
-    }
-
-    fn record_timed(&mut self, entry: &Entry, times: EntryTimes) -> Result<()> {
+    fn record(&mut self, entry: &Entry, times: EntryTimes) -> Result<()> {
         let (ns, kind) = (self.ns, serde_json::to_string(&entry.event).unwrap_or_default());
         self.write(
             Write::Event,
@@ -482,11 +479,7 @@ impl Rows for PgRows<'_> {
         self.known.step_counts.get(&row).copied().ok_or_else(|| self.missing(row))
     }
 
-    fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()> {
-        self.save_timed_step(row, name, value, StepTimes::default())
-    }
-
-    fn save_timed_step(&mut self, row: u64, name: &str, value: &Json, times: StepTimes) -> Result<()> {
+    fn save_step(&mut self, row: u64, name: &str, value: &Json, times: StepTimes) -> Result<()> {
         self.write(
             Write::Step(row, name),
             params![
@@ -520,5 +513,42 @@ impl Rows for PgRows<'_> {
         let found = found.ok_or_else(|| self.missing(row))?;
         let fence = |column| get::<Option<i64>>(&found, column).map(|fence| fence.map(i64::cast_unsigned));
         Ok((fence(0)?, fence(1)?))
+    }
+
+    fn history_of_claim(&mut self, row: u64, fence: u64) -> Result<Vec<Entry>> {
+        let rows = self.db()?.all(statement!("history"), params![row.cast_signed() => INT8])?;
+        let history = rows.iter().filter_map(|row| codec::known_entry(row).transpose()).collect::<Result<Vec<_>>>()?;
+        Ok(history.into_iter().filter(|entry| entry.fence == Some(fence)).collect())
+    }
+
+    // The rules run only for operators' actions and for reads here. SQL functions add, claim and settle, so they also
+    // take uploads, park jobs and measure runs. The store wakes workers after each commit.
+
+    fn files(&mut self) -> Option<&mut dyn acta_core::rules::files::FileRows> {
+        None
+    }
+
+    fn parking(&mut self) -> Option<&mut dyn acta_core::rows::Parking> {
+        None
+    }
+
+    fn measure(&mut self, _: Timestamp, _: acta_core::trend::Measures) {}
+
+    fn wake(&mut self) {}
+
+    fn save_lane_name(&mut self, _: u64, _: &Label) -> Result<()> {
+        in_sql()
+    }
+
+    fn save_identity(&mut self, _: u64, _: &Identity) -> Result<()> {
+        in_sql()
+    }
+
+    fn newest_candidates(&mut self, _: Timestamp, _: &Name, _: usize) -> Result<Vec<u64>> {
+        in_sql()
+    }
+
+    fn first_signal(&mut self, _: u64) -> Result<Option<Name>> {
+        in_sql()
     }
 }

@@ -15,7 +15,7 @@ use acta_core::internal::life::{EntryTimes, StepTimes};
 use acta_core::internal::steps::StepCounts;
 use acta_core::job::{LaneNumber, Tally};
 use acta_core::limit::Throttle;
-use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
+use acta_core::rows::{KeyRecord, Lane, Parking, Queue, Rows, Tallies};
 use acta_core::stats::{Flow, Minute, Registered};
 use acta_core::store::{Record, RecordKind};
 use acta_core::{
@@ -83,6 +83,35 @@ impl<'s, 'a> SqlRows<'s, 'a> {
     }
 }
 
+impl Parking for SqlRows<'_, '_> {
+    fn park(&mut self, jobs: &[(u64, String)]) -> Result<()> {
+        limits::save_keys(self, jobs.iter().map(|(row, key)| (*row, key.as_str())))
+    }
+
+    fn unpark(&mut self) -> Result<bool> {
+        limits::unpark(self)
+    }
+
+    fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>> {
+        candidates::parked_lines(self, names)
+    }
+
+    fn next_parked_key(&mut self, line: i64, from: &str) -> Result<Option<String>> {
+        self.session.db.first(statement!("next_parked_key"), (self.ns, line, from), |row| row.get(0))
+    }
+
+    fn next_parked(
+        &mut self,
+        now: Timestamp,
+        line: i64,
+        key: &str,
+        after: (u8, u64),
+    ) -> Result<Option<(u64, JobState)>> {
+        let params = (self.ns, line, key, after.0, after.1.cast_signed(), now.as_millis());
+        self.one_state(statement!("next_parked_job"), params)
+    }
+}
+
 impl Rows for SqlRows<'_, '_> {
     fn slots(&mut self, config: &QueueConfig) -> Result<Vec<(JobId, Option<String>)>> {
         limits::slots(self, config)
@@ -116,10 +145,6 @@ impl Rows for SqlRows<'_, '_> {
         limits::save_throttles(self, throttles, now_us)
     }
 
-    fn park(&mut self, jobs: &[(u64, String)]) -> Result<bool> {
-        limits::save_keys(self, jobs.iter().map(|(row, key)| (*row, key.as_str()))).map(|()| true)
-    }
-
     fn parked_keys(
         &mut self,
         now: Timestamp,
@@ -128,29 +153,6 @@ impl Rows for SqlRows<'_, '_> {
         room: &dyn Fn(&str) -> usize,
     ) -> Result<Vec<(u64, JobState, Option<String>)>> {
         candidates::parked(self, now, names, room)
-    }
-
-    fn unpark(&mut self) -> Result<bool> {
-        limits::unpark(self)
-    }
-
-    fn parked_lines(&mut self, names: Option<&[Name]>) -> Result<Vec<i64>> {
-        candidates::parked_lines(self, names)
-    }
-
-    fn next_parked_key(&mut self, line: i64, from: &str) -> Result<Option<String>> {
-        self.session.db.first(statement!("next_parked_key"), (self.ns, line, from), |row| row.get(0))
-    }
-
-    fn next_parked(
-        &mut self,
-        now: Timestamp,
-        line: i64,
-        key: &str,
-        after: (u8, u64),
-    ) -> Result<Option<(u64, JobState)>> {
-        let params = (self.ns, line, key, after.0, after.1.cast_signed(), now.as_millis());
-        self.one_state(statement!("next_parked_job"), params)
     }
 
     fn newest_candidates(&mut self, now: Timestamp, name: &Name, limit: usize) -> Result<Vec<u64>> {
@@ -188,16 +190,16 @@ impl Rows for SqlRows<'_, '_> {
         records::put(self.session.db, &record)
     }
 
-    fn links(&mut self) -> Option<&mut dyn acta_core::internal::links::Links> {
-        Some(self)
+    fn links(&mut self) -> &mut dyn acta_core::internal::links::Links {
+        self
     }
 
     fn files(&mut self) -> Option<&mut dyn acta_core::rules::files::FileRows> {
         Some(self.session)
     }
 
-    fn claims_in_rounds(&self) -> bool {
-        true
+    fn parking(&mut self) -> Option<&mut dyn Parking> {
+        Some(self)
     }
 
     fn policy(&mut self) -> Result<QueueConfig> {
@@ -478,11 +480,7 @@ impl Rows for SqlRows<'_, '_> {
         keys::remove_expired(self, now, limit)
     }
 
-    fn record(&mut self, entry: &Entry) -> Result<()> {
-        self.record_timed(entry, EntryTimes::default())
-    }
-
-    fn record_timed(&mut self, entry: &Entry, times: EntryTimes) -> Result<()> {
+    fn record(&mut self, entry: &Entry, times: EntryTimes) -> Result<()> {
         history::record(self, entry, times)
     }
 
@@ -517,11 +515,7 @@ impl Rows for SqlRows<'_, '_> {
         self.session.db.all(statement!("step_names"), [row.cast_signed()], |row| row.get(0))
     }
 
-    fn save_step(&mut self, row: u64, name: &str, value: &Json) -> Result<()> {
-        self.save_timed_step(row, name, value, StepTimes::default())
-    }
-
-    fn save_timed_step(&mut self, row: u64, name: &str, value: &Json, times: StepTimes) -> Result<()> {
+    fn save_step(&mut self, row: u64, name: &str, value: &Json, times: StepTimes) -> Result<()> {
         let cells = codec::step_cells(row, name, value, times);
         self.session.db.execute(statement!("save_step"), codec::bind(cells)).map(drop)
     }

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use acta_core::StoreExt as _;
 use acta_core::job::FailureKind;
 use acta_core::store::{
     Action, Amendment, Amendments, Claim, ClaimOutcome, Claimant, Dedup, Failure, Heartbeats, Hold, JobBatch, JobSpec,
@@ -148,7 +149,7 @@ impl Stage {
         self.add(jobs(2_000, |number| spec! { run_at: Some(self.later(86_400 * 365)), ..named(number) })).await;
         self.claim(1_000).await;
         self.add(jobs(3_000, plain)).await;
-        self.store.recover(queue()).await.unwrap();
+        self.store.recover(queue(), acta_core::store::Contact::unbroken()).await.unwrap();
         sql(&self.url(), FOREIGN).unwrap();
     }
 
@@ -240,7 +241,8 @@ impl Stage {
         self.settle(&special, |number| self.outcome(number)).await;
         record_plans("settle, of all kinds");
         let wave = Self::wave(&exchanged, |_| Outcome::Succeeded(None));
-        let (_, answer) = self.store.exchange(wave, Self::asks(100)).await.unwrap();
+        let (_, answer) =
+            self.store.exchange(Some(wave), Self::asks(100), acta_core::store::ClaimOptions::default()).await.unwrap();
         record_plans("exchange");
         let ClaimOutcome::Claimed(claimed) = answer.outcome else { panic!("{answer:?}") };
         let beats = claimed.iter().map(|job| (job.identity.id.clone(), Claimant::fence(job.standing.fence))).collect();
@@ -250,7 +252,14 @@ impl Stage {
 
         self.in_sql().await;
         record_plans("by the functions for all languages");
-        self.store.exchange_once(Self::wave(&[], |_| Outcome::Release), Self::asks(100), "key".into()).await.unwrap();
+        self.store
+            .exchange(
+                Some(Self::wave(&[], |_| Outcome::Release)),
+                Self::asks(100),
+                acta_core::store::ClaimOptions::new(Some("key".into()), false),
+            )
+            .await
+            .unwrap();
         record_plans("claim, with a receipt");
         self.read_and_operate(&claimed[0], &heads[0]).await;
         record_plans("reports, reads and operator actions");
@@ -263,7 +272,7 @@ impl Stage {
         self.store.claim(Claim { why: true, ..Self::asks(1) }).await.unwrap();
         record_plans("claim under a limit, and the reason for an empty one");
         self.clock.advance_ms(700_000);
-        self.store.recover(queue()).await.unwrap();
+        self.store.recover(queue(), acta_core::store::Contact::unbroken()).await.unwrap();
         record_plans("recover and tend: schedules, leases, expiries, waits");
         self.clock.advance_ms(31 * 86_400_000);
         self.store.prune(queue(), 100).await.unwrap();
@@ -336,7 +345,7 @@ impl Stage {
                 store.amend(Amendments::new(flows.clone(), resume)).await.unwrap().remove(0).unwrap();
             }
             store.notified_queues().await.unwrap();
-            store.recover(flows.clone()).await.unwrap();
+            store.recover(flows.clone(), acta_core::store::Contact::unbroken()).await.unwrap();
         }
         self.clock.advance_ms(100 * 86_400_000);
         assert!(store.prune(flows, 100).await.unwrap().0 > 0);

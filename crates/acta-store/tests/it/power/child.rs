@@ -8,6 +8,7 @@ use std::io::{BufRead, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use acta_core::StoreExt as _;
 use acta_core::job::FailureKind;
 use acta_core::store::{
     Action, Claim, ClaimOutcome, Claimant, Failure, JobBatch, JobSpec, Operation, Outcome, Settlement, Wave,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use acta_core::internal::links::MAX_LISTED_DEPENDENTS;
-use acta_core::internal::{if_supported, robot_of};
+use acta_core::internal::robot_of;
 use acta_core::stats::first_minute;
 use acta_core::store::JobQuery;
 use acta_core::trend::Trend;
@@ -120,7 +120,7 @@ pub(super) async fn of_dependents(ledger: &Ledger, queues: &[QueueSummary]) -> R
     if queues.iter().all(|queue| queue.count(|state| state == State::Cancelled) == 0) {
         return Ok(Vec::new());
     }
-    let all = if_supported(ledger.store().cancelled_dependents().await)?;
+    let all = ledger.store().cancelled_dependents().await?;
     let bound = if all.len() == MAX_LISTED_DEPENDENTS { "At least " } else { "" };
     let alert = |queue: &QueueSummary| {
         let mut ids = all.iter().filter(|(of, _)| *of == queue.namespace).map(|(_, id)| id);

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::if_supported;
 use acta_core::store::{Dedup, JobSpec, RecordKind};
 use acta_core::{Backoff, Family, Json, Label, Name, Namespace, Result, Span, Timestamp};
 use acta_store::internal::health::Recurring;
@@ -236,7 +235,7 @@ impl Watch {
 
 /// Drops the pending events of the chosen alerts from the recipients' records, and replaces their stored details.
 pub(crate) async fn forget_quotes(ledger: &Ledger, is_chosen: impl Fn(&Value) -> bool) -> Result<()> {
-    let records = if_supported(ledger.store().records(RecordKind::Alerts.name().into(), None).await)?;
+    let records = ledger.store().records(RecordKind::Alerts.name().into(), None).await?;
     for name in records.iter().filter(|record| record.key != SECRET_KEY).map(|record| &record.key) {
         while let Some(stored) = WATCHES.get(ledger, name).await? {
             let mut watch = stored.value.clone();

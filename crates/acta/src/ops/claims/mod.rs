@@ -13,6 +13,7 @@ pub(crate) mod workers;
 
 use std::time::Duration;
 
+use acta_core::StoreExt as _;
 use acta_core::history::EndReason;
 use acta_core::internal::life::Period;
 use acta_core::internal::{HolderId, NextOutlook, cut_short};
@@ -185,7 +186,7 @@ impl Claims {
         if let Some(key) = receipt {
             return ledger.note_call(self.exchange_once(wave, &claim, options, &key).await);
         }
-        let (settled, answer) = ledger.note_call(ledger.store().exchange_with(wave, claim, options).await)?;
+        let (settled, answer) = ledger.note_call(ledger.store().exchange(wave, claim, options).await)?;
         Ok((settled, answer.outcome))
     }
 

@@ -54,7 +54,7 @@ impl Claims {
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimOutcome)> {
         let ledger = &self.0.ledger;
         options.denies_repeat = true;
-        let exchange = |wave| ledger.store().exchange_with(wave, claim.clone(), options.clone());
+        let exchange = |wave| ledger.store().exchange(wave, claim.clone(), options.clone());
         let (settled, mut answer) = exchange(wave).await?;
         while matches!(answer.outcome, ClaimOutcome::Nothing(_))
             && answer.outcome != NOT_REPEATED

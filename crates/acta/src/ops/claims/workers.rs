@@ -6,7 +6,6 @@ use std::ops::Deref;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use acta_core::internal::gate::Gate;
-use acta_core::internal::if_supported;
 use acta_core::policy::{WORKER_KEPT, WORKER_LOST};
 use acta_core::stats::{Activity, WorkerView};
 use acta_core::store::{Found, JobQuery, QueueFilter, RecordKind};
@@ -204,12 +203,12 @@ impl CallerOps<'_> {
     pub(crate) async fn troubles(&self, only: Option<Namespace>) -> Result<Troubles> {
         self.require_own(only.as_slice())?;
         let (gates, stuck) = if let Some(queue) = &only {
-            let gate = if_supported(GATES.get(&self.ledger, &queue.to_string()).await)?;
+            let gate = GATES.get(&self.ledger, &queue.to_string()).await?;
             (Vec::from_iter(gate), STUCK.first(&self.ledger, &key(queue, ""), BATCH).await)
         } else {
-            (if_supported(GATES.first(&self.ledger, "", BATCH).await)?, STUCK.first(&self.ledger, "", BATCH).await)
+            (GATES.first(&self.ledger, "", BATCH).await?, STUCK.first(&self.ledger, "", BATCH).await)
         };
-        let (gates, stuck) = (gates.into_iter(), if_supported(stuck)?.into_iter());
+        let (gates, stuck) = (gates.into_iter(), stuck?.into_iter());
         let is_shown = |key: &str| {
             let queue = key.split(' ').next().and_then(|queue| queue.parse().ok());
             only.is_some() || queue.is_some_and(|queue| self.rights.sees(&queue))
@@ -223,10 +222,7 @@ impl CallerOps<'_> {
         Ok(Troubles {
             gates: gates.filter(|record| is_shown(&record.key)).map(shown).collect(),
             stuck: stuck.filter(|record| is_shown(&record.key)).map(|record| (record.key, record.value)).collect(),
-            dead: if_supported(DEATHS.first(&self.ledger, "", BATCH).await)?
-                .into_iter()
-                .map(|record| record.key)
-                .collect(),
+            dead: DEATHS.first(&self.ledger, "", BATCH).await?.into_iter().map(|record| record.key).collect(),
         })
     }
 

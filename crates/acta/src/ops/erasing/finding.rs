@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 
+use acta_core::StoreExt as _;
 use acta_core::internal::envelope::is_encrypted;
-use acta_core::internal::{Hit, Search, if_supported};
+use acta_core::internal::{Hit, Search};
 use acta_core::store::JobQuery;
 use acta_core::{JobId, Json, Result};
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -117,12 +118,12 @@ impl Finder<'_> {
             }
         }
         if has_run || !job.job.identity.attributes.attachments.is_empty() {
-            for file in if_supported(store.attachments(id.clone()).await)? {
+            for file in store.attachments(id.clone()).await? {
                 self.text("file name", Some(file.name.as_str()));
             }
         }
         if has_run && !self.is_done() {
-            self.text("log", Some(&if_supported(store.read_log(id.clone(), 0).await)?));
+            self.text("log", Some(&store.read_log(id.clone(), 0).await?));
         }
         Ok(())
     }

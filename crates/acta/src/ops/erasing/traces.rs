@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use acta_core::internal::{TURN_PREFIX, if_supported, scalar_at};
+use acta_core::internal::{TURN_PREFIX, scalar_at};
 use acta_core::store::{Action, Amendment, JobQuery, Operation, RecordKind};
 use acta_core::{JobId, Namespace, QueueConfig, Result};
 use serde_json::Value;
@@ -22,7 +22,7 @@ const WHOLE_JOBS: usize = 100;
 impl Jobs {
     /// Removes the tenants of jobs that are about to be erased from the state of the queue's limits and turns.
     pub(super) async fn forget_tenants(&self, queue: &Namespace, ids: &[JobId]) -> Result<()> {
-        let config = if_supported(self.ledger.policy(queue).await)?.0;
+        let config = self.ledger.policy(queue).await?.0;
         if config.fair_by.is_none() && config.limits.iter().all(|limit| limit.by.is_none()) {
             return Ok(());
         }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use acta_core::internal::{if_supported, mark_handled};
+use acta_core::internal::mark_handled;
 use acta_core::store::RecordKind;
 use acta_core::{JobId, Json, Label, Name, Namespace, Result};
 use serde::{Deserialize, Serialize};
@@ -84,7 +84,7 @@ impl Queue {
 
     /// Removes the values and the keys from the conflicts with these jobs.
     pub(in crate::ops) async fn erase_conflicts(&self, ids: &HashSet<&JobId>) -> Result<()> {
-        let mut pages = if_supported(PAGES.all(&self.ledger, &format!("rows {} ", self.namespace)).await)?;
+        let mut pages = PAGES.all(&self.ledger, &format!("rows {} ", self.namespace)).await?;
         while let Some(Stored { key, value: mut page, version, expires_at }) = pages.pop() {
             let mut has_changed = false;
             for conflict in page.iter_mut().filter(|conflict| conflict.job.as_ref().is_some_and(|id| ids.contains(id)))
@@ -102,7 +102,7 @@ impl Queue {
 
 impl CallerOps<'_> {
     pub(crate) async fn open_conflicts(&self) -> Result<Vec<OpenConflicts>> {
-        let all = if_supported(OPEN.first(&self.ledger, "open ", BATCH).await)?.into_iter();
+        let all = OPEN.first(&self.ledger, "open ", BATCH).await?.into_iter();
         Ok(all.map(|stored| stored.value).filter(|open| self.rights.sees(&open.queue)).collect())
     }
 

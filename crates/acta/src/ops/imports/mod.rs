@@ -15,7 +15,6 @@ pub(super) mod ties;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use acta_core::internal::if_supported;
 use acta_core::store::{Amendment, JobQuery, RecordKind};
 use acta_core::{Error, Handled, Identity, Json, Label, Name, Namespace, Result, State, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -229,7 +228,7 @@ impl Queue {
 
     /// The queue's imports among the ledger's latest 1,000, as they were last counted.
     pub(super) async fn latest_imports(&self) -> Result<Vec<Import>> {
-        let latest = if_supported(IMPORTS.last(&self.ledger, None, BATCH).await)?.into_iter();
+        let latest = IMPORTS.last(&self.ledger, None, BATCH).await?.into_iter();
         Ok(latest.map(|stored| stored.value).filter(|import| import.queue == self.namespace).collect())
     }
 }
@@ -279,7 +278,7 @@ impl CallerOps<'_> {
         keep: fn(&Import) -> bool,
     ) -> Result<Vec<Import>> {
         only.iter().try_for_each(|queue| self.queue(Right::Read, queue).map(drop))?;
-        let (mut latest, mut imports) = (if_supported(IMPORTS.last(&self.ledger, None, BATCH).await)?, Vec::new());
+        let (mut latest, mut imports) = (IMPORTS.last(&self.ledger, None, BATCH).await?, Vec::new());
         latest.retain(|Stored { value, .. }| {
             keep(value) && self.rights.sees(&value.queue) && only.iter().all(|queue| *queue == value.queue)
         });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use acta_core::internal::{if_supported, sha256};
+use acta_core::internal::sha256;
 use acta_core::store::{JobQuery, RecordKind};
 use acta_core::{Name, Namespace, Result};
 
@@ -79,7 +79,7 @@ impl Queue {
 impl CallerOps<'_> {
     pub(crate) async fn has_unnamed_rows(&self, namespace: Namespace, name: Name) -> Result<bool> {
         let queue = self.queue(Right::Consume, &namespace)?;
-        let latest = if_supported(IMPORTS.last(&self.ledger, None, BATCH).await)?;
+        let latest = IMPORTS.last(&self.ledger, None, BATCH).await?;
         // A failed row runs again once it is corrected.
         let has_rows = latest.iter().map(|stored| &stored.value).any(|import| {
             import.queue == namespace

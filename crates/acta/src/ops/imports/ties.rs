@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use acta_core::internal::if_supported;
 use acta_core::store::RecordKind;
 use acta_core::{JobId, Label, Name, Namespace, Result};
 use serde::{Deserialize, Serialize};
@@ -35,7 +34,7 @@ pub(super) struct Ties(BTreeMap<Name, (Import, Vec<Tie>)>);
 impl Ties {
     pub(super) async fn read(ledger: &Ledger, queue: &Namespace) -> Result<Self> {
         let mut ties = BTreeMap::new();
-        for stored in if_supported(TIES.all(ledger, &format!("ties {queue} ")).await)? {
+        for stored in TIES.all(ledger, &format!("ties {queue} ")).await? {
             let (import, page) = stored.value;
             ties.entry(import.id.clone()).or_insert((import, Vec::new())).1.extend(page);
         }

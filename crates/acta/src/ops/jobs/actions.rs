@@ -239,7 +239,7 @@ impl Jobs {
         let Job { identity, standing: job_state, .. } = &ended.job;
         let is_restartable = Action::Restart.applies_to(job_state.state) && !job_state.holds_lane();
         let Some(key) = identity.dedup_key.as_ref().filter(|_| is_restartable) else { return Ok(None) };
-        let owner = self.ledger.store().key_holder(ended.namespace.clone(), key.clone()).await?;
+        let owner = self.ledger.perform().key_holder(ended.namespace.clone(), key.clone()).await?;
         let Some(owner) = owner.filter(|owner| owner != ended.id()) else { return Ok(None) };
         let is_debounced = identity.attributes.replaces() || self.outline(&owner).await?.attributes().replaces();
         Ok(is_debounced.then_some(owner))

@@ -189,7 +189,7 @@ impl Download {
         if self.next == self.attachment.chunks() {
             return Ok(None);
         }
-        let bytes = self.ledger.store().attachment_chunk(self.job.clone(), id.clone(), self.next).await?;
+        let bytes = self.ledger.store().file_chunk(Some(self.job.clone()), id.clone(), self.next).await?;
         self.digest.update(&bytes);
         if self.next + 1 == self.attachment.chunks() && hex(&self.digest.clone().finalize()) != *sha256 {
             let why = "does not match its digest; restore the ledger from a backup, or add the job again".into();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use acta_core::StoreExt as _;
 use acta_core::history::{Entry, EventKind};
 use acta_core::internal::life::{EntryTimes, Life, LifeParts, TimedStep};
 use acta_core::internal::steps::{CallId, StepName};

@@ -22,6 +22,7 @@ mod wait_titles;
 
 use std::collections::{HashMap, HashSet};
 
+use acta_core::StoreExt as _;
 use acta_core::history::Entry;
 use acta_core::store::JobQuery;
 use acta_core::{Error, Family, JobId, Json, Label, Name, Namespace, Result};
@@ -121,7 +122,7 @@ impl Jobs {
         {
             for family in [Family::JobQueue, Family::TransactionQueue, Family::Plain] {
                 let queue = Namespace::new(family, name.clone());
-                match self.ledger.store().key_holder(queue, Label::new("job id", text)?).await {
+                match self.ledger.perform().key_holder(queue, Label::new("job id", text)?).await {
                     Ok(Some(id)) => return Ok(id),
                     Ok(None) | Err(Error::CaseDiffers { .. }) => {}
                     Err(error) => return Err(error),

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use acta_core::StoreExt as _;
 use acta_core::internal::{Cut, has_history};
 use acta_core::store::Restart;
 use acta_core::{Error, JobId, Json, Result};

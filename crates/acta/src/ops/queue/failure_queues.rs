@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use acta_core::internal::failure_queue::{self, ALL_JOBS, Notice, Withdrawal};
-use acta_core::internal::if_supported;
 use acta_core::store::{Action, Delivered, Operation, Record, RecordKind, RecordQuery};
 use acta_core::{Name, Namespace, QueueConfig, Result};
 use acta_store::internal::health::Recurring;
@@ -76,7 +75,7 @@ impl Ledger {
         let (mut query, end, mut result) = (RecordQuery::new(RecordKind::Failure, PAGE), Instant::now() + time, Ok(()));
         query.prefix = only.map(|queue| format!("{queue} ")).unwrap_or_default();
         loop {
-            let page = if_supported(self.store().record_page(query.clone()).await)?;
+            let page = self.store().record_page(query.clone()).await?;
             query.after = page.get(PAGE - 1).map(|last| last.key.clone());
             let delivered = join_all(page.into_iter().map(|record| self.deliver_failure(record))).await;
             result = result.and(delivered.into_iter().collect());
@@ -117,7 +116,7 @@ impl Ledger {
         // Each page starts at the next queue in question, which skips the rest of a queue's backlog.
         while let Some(first) = prefixes.keys().next() {
             query.after = Some(first.clone());
-            let page = if_supported(self.store().record_page(query.clone()).await)?;
+            let page = self.store().record_page(query.clone()).await?;
             let is_in_page = |prefix: &String| page.iter().any(|record| record.key.starts_with(prefix));
             found.extend(prefixes.extract_if(.., |prefix, _| is_in_page(prefix)).map(|(_, queue)| queue));
             prefixes.retain(|prefix, _| page.get(PAGE - 1).is_some_and(|last| *prefix > last.key));

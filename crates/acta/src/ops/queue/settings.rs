@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta_core::internal::{failure_queue, if_supported};
+use acta_core::internal::failure_queue;
 use acta_core::limit::Limit;
-use acta_core::store::{Define, JobQuery, QueueFilter};
+use acta_core::store::{JobQuery, QueueFilter};
 use acta_core::{Definition, Error, JobState, Namespace, QueueConfig, Result, State};
 use serde_json::json;
 
@@ -182,7 +182,7 @@ impl CallerOps<'_> {
         if let Some(queue) = queue {
             self.ledger.queue_at(&queue).note_jobdef(&definition.name).await?;
         }
-        self.ledger.store().define(Define::Job(definition)).await
+        self.ledger.store().define(definition).await
     }
 
     /// Checks the settings that involve other queues. Returns the queues whose limits change too.
@@ -225,7 +225,7 @@ impl CallerOps<'_> {
                 "`acta.claim` in SQL refuses a queue with a schema; such workers must claim through a server".into(),
             );
         }
-        for status in if_supported(self.ledger.schedules().await)? {
+        for status in self.ledger.schedules().await? {
             let schedule = &status.schedule;
             let mut config = (*after).clone();
             if others.contains(&schedule.queue) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use acta_core::explain::{Pause, Suspension};
-use acta_core::internal::{failure_queue, if_supported, join_config};
+use acta_core::internal::{failure_queue, join_config};
 use acta_core::job::Tally;
 use acta_core::stats::{Activity, Flow, Minute};
 use acta_core::store::{Found, QueueFilter};
@@ -210,8 +210,7 @@ impl Ledger {
             demand[*index] = pending.contains(&source).into();
         }
         // Jobs whose dependencies or children have ended count as demand too, because the next claim releases them.
-        let notified =
-            if demand.contains(&0) { if_supported(self.store().notified_queues().await)? } else { Vec::new() };
+        let notified = if demand.contains(&0) { self.store().notified_queues().await? } else { Vec::new() };
         let at_least = |(demand, queue): (u64, _)| demand.max(notified.contains(queue).into());
         Ok(demand.into_iter().zip(&queues).map(at_least).collect())
     }

@@ -2,7 +2,7 @@
 
 use acta_core::explain::{Pause, Suspension};
 use acta_core::internal::gate::Gate;
-use acta_core::internal::{check_size, if_supported, is_named, robot_of};
+use acta_core::internal::{check_size, is_named, robot_of};
 use acta_core::store::{Hold, RecordKind};
 use acta_core::{Label, Namespace, Result, Timestamp};
 
@@ -40,7 +40,7 @@ impl Queue {
     pub(crate) async fn change_gate(&self, change: impl Fn(&mut Gate) -> Result<()>) -> Result<()> {
         let key = self.namespace.to_string();
         loop {
-            let stored = if_supported(GATES.get(&self.ledger, &key).await)?;
+            let stored = GATES.get(&self.ledger, &key).await?;
             let (before, read) = stored.map(|stored| (stored.value, Some(stored.version))).unwrap_or_default();
             let mut gate = before.clone();
             change(&mut gate)?;

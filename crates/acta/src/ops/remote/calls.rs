@@ -7,7 +7,7 @@ use acta_core::internal::HolderId;
 use acta_core::internal::life::{Life, LifeParts};
 use acta_core::internal::wire::{Wire, malformed};
 #[allow(clippy::wildcard_imports, reason = "the calls use most types of the store's interface")]
-use acta_core::{explain::*, history::Entry, limit::LimitUsage, store::*, trend::Trend, workflow::*, *};
+use acta_core::{explain::*, limit::LimitUsage, store::*, trend::Trend, workflow::*, *};
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
 
@@ -66,14 +66,13 @@ calls! {
         HasUnnamedRows: has_unnamed_rows(queue: Namespace, name: Name) -> bool;
         NoteJobdefFile: note_jobdef_file(queue: Namespace, name: Name, file: String) -> ();
         Troubles: troubles(only: Option<Namespace>) -> Troubles;
+        KeyHolder: key_holder(queue: Namespace, key: Label) -> Option<JobId>;
         ReportDeaths: report_deaths(dead: Vec<HolderId>) -> usize;
     }
 
-    // Methods of `Store`. If there is a `where` check, the server runs it and calls its own store. Otherwise `CallerOps`
+    // Reads of the store. If there is a `where` check, the server runs it and calls its own store. Otherwise `CallerOps`
     // has a method that omits what the caller may not see.
     reads(ops) {
-        History: history(id: JobId) -> Vec<Entry> where ops.require_job(&id).await;
-        Steps: steps(id: JobId) -> Vec<(String, Json)> where ops.require_job(&id).await;
         Life: life(id: JobId, parts: LifeParts) -> Life where ops.require_job(&id).await;
         Log: read_log(id: JobId, offset: u64) -> String where ops.require_job(&id).await;
         ChildCounts: child_counts(id: JobId, first: Option<u64>) -> ChildCounts where ops.require_job(&id).await;
@@ -85,11 +84,11 @@ calls! {
         Job: job(id: JobId) -> Found;
         Outline: outline(id: JobId) -> Found;
         Links: links(query: LinkQuery) -> LinkPage;
-        KeyHolder: key_holder(queue: Namespace, key: Label) -> Option<JobId>;
         Search: search(query: JobQuery) -> Page;
         Failures: failures(queues: Vec<Namespace>, after: Option<u64>) -> FailurePage;
         OldestReady: oldest_ready(queues: Vec<Namespace>, limit: usize) -> Vec<Found>;
         Queues: queues(filter: QueueFilter) -> Overview;
+        CancelledDependents: cancelled_dependents() -> Vec<(Namespace, JobId)>;
         Trends: trends(only: Option<Namespace>, minutes: usize) -> Vec<Trend>;
     }
 
@@ -106,6 +105,9 @@ calls! {
         WriteFile(queue: Namespace, file: AttachmentId, step: UploadStep, claim: Option<(JobId, Claimant)>) -> Attachment;
         Chunk(id: JobId, file: AttachmentId, nth: u32) -> ();
         Lanes(filter: LaneFilter) -> Vec<LaneView>;
+        // Release 0.5 sends these two in place of `Life`.
+        History(id: JobId) -> Vec<Entry>;
+        Steps(id: JobId) -> Vec<(String, Json)>;
     }
 }
 
@@ -163,7 +165,7 @@ impl Call {
             | Self::Settle { .. }
             | Self::Report { .. }
             | Self::Outline { .. }
-            | Self::Steps { .. } => Some(Duration::from_secs(4)),
+            | Self::Life { .. } => Some(Duration::from_secs(4)),
             _ => None,
         }
     }
@@ -180,7 +182,7 @@ impl Call {
             | Self::KeepWorkerNames { .. }
             | Self::Register { .. }
             | Self::Outline { .. }
-            | Self::Steps { .. }
+            | Self::Life { .. }
             | Self::Attachments { .. }
             | Self::Chunk { .. } => WATCH + Duration::from_secs(5),
             _ => Duration::from_secs(130),

@@ -27,14 +27,11 @@ macro_rules! calls {
             })+
         }
 
-        macro_rules! remote_reads {
-            () => {$(
-                fn $method<'s: 'f, 'f>(&'s self, $($asked: $asked_type),*) -> BoxFuture<'f, Result<$found>> {
-                    Box::pin(self.call(Call::$read { $($asked),* }))
-                }
-            )+};
+        impl super::Remote {
+            $(pub(super) fn $method(&self, $($asked: $asked_type),*) -> BoxFuture<'_, Result<$found>> {
+                Box::pin(self.call(Call::$read { $($asked),* }))
+            })+
         }
-        pub(super) use remote_reads;
 
         impl CallerOps<'_> {
             /// Answers an operation or a read.

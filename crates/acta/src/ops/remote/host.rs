@@ -1,5 +1,6 @@
 //! The server's side: binds a call to the caller's token, and runs it in a [`CallerOps`].
 
+use acta_core::StoreExt as _;
 use acta_core::internal::check_size;
 use acta_core::stats::Presence;
 use acta_core::store::{Claimant, Heartbeats, Report, Settlement, Wave};
@@ -144,7 +145,15 @@ impl CallerOps<'_> {
             }
             Call::Chunk { id, file, nth } => {
                 self.require_job(&id).await?;
-                Ok(frame(&Ok(()), &self.ledger.store().attachment_chunk(id, file, nth).await?))
+                Ok(frame(&Ok(()), &self.ledger.store().file_chunk(Some(id), file, nth).await?))
+            }
+            Call::History { id } => {
+                self.require_job(&id).await?;
+                answer(self.ledger.store().history(id).await)
+            }
+            Call::Steps { id } => {
+                self.require_job(&id).await?;
+                answer(self.ledger.store().steps(id).await)
             }
             Call::Lanes { filter } => {
                 self.rights.require(Right::Read, Scope::Queue(&filter.namespace))?;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use acta_core::StoreExt as _;
 use acta_core::job::Detail;
 use acta_core::store::{FailurePage, Found, JobQuery, Overview, Page, QueueFilter};
 use acta_core::trend::Trend;
@@ -84,6 +85,12 @@ impl CallerOps<'_> {
 
     pub(super) async fn key_holder(&self, queue: Namespace, key: Label) -> Result<Option<JobId>> {
         if self.rights.sees(&queue) { self.ledger.store().key_holder(queue, key).await } else { Ok(None) }
+    }
+
+    pub(super) async fn cancelled_dependents(&self) -> Result<Vec<(Namespace, JobId)>> {
+        let mut jobs = self.ledger.store().cancelled_dependents().await?;
+        jobs.retain(|(queue, _)| self.rights.sees(queue));
+        Ok(jobs)
     }
 
     pub(super) async fn failures(&self, queues: Vec<Namespace>, after: Option<u64>) -> Result<FailurePage> {

@@ -1,26 +1,17 @@
 //! The store calls that a client sends to its server. Operations that need other store calls run on the server.
 
+use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use acta_core::explain::LaneView;
-use acta_core::history::Entry;
-use acta_core::internal::life::Period;
-use acta_core::internal::life::{Life, LifeParts};
-use acta_core::limit::LimitUsage;
-use acta_core::store::Reported;
-use acta_core::store::{
-    Beat, Claim, ClaimAnswer, ClaimOptions, Claimant, FailurePage, FileStep, FileWrite, Found, Heartbeats, JobQuery,
-    LaneFilter, Overview, Page, QueueFilter, Report, SettleAnswer, Settlement, Wave,
+use acta_core::internal::derived;
+#[allow(clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
+use acta_core::{
+    explain::*, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
 };
-use acta_core::trend::Trend;
-use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, Spawn, Spawned};
-use acta_core::{Attachment, AttachmentId, Error, JobId, Json, Label, Namespace, QueueConfig, Result, Store};
-use async_trait::async_trait;
-use futures_util::future::BoxFuture;
 
 use super::Remote;
 use super::api::MAX_REQUEST_BYTES;
-use super::calls::{Call, MAX_LANES, Request, UploadStep, frame, remote_reads};
+use super::calls::{Call, MAX_LANES, Request, UploadStep, frame};
 use crate::internal::random_hex;
 use crate::ops::ClaimRequest;
 
@@ -55,30 +46,14 @@ impl Remote {
         }
         Ok((settled, rest))
     }
-}
 
-#[async_trait]
-impl Store for Remote {
-    remote_reads!();
-
-    async fn claim(&self, claim: Claim) -> Result<ClaimAnswer> {
-        Ok(self.exchange(claim.empty_wave(), claim).await?.1)
-    }
-
-    async fn exchange(&self, wave: Wave, claim: Claim) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-        self.exchange_with(Some(wave), claim, ClaimOptions::default()).await
-    }
-
-    async fn exchange_with(
+    async fn exchange(
         &self,
         wave: Option<Wave>,
         claim: Claim,
         options: ClaimOptions,
     ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
         let wave = wave.unwrap_or_else(|| claim.empty_wave());
-        if let Some(key) = options.receipt {
-            return self.exchange_once(wave, claim, key).await;
-        }
         let Claim { namespace: queue, robot, count, lease, mut names, expect, why, .. } = claim;
         let takes_unnamed =
             names.as_mut().and_then(|names| names.pop_if(|name| name.as_str().is_empty())).map(|_| true);
@@ -161,7 +136,8 @@ impl Store for Remote {
             .0)
     }
 
-    async fn attachment_chunk(&self, id: JobId, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+    async fn file_chunk(&self, job: Option<JobId>, file: AttachmentId, nth: u32) -> Result<Vec<u8>> {
+        let id = job.ok_or_else(|| not_sent("reading an upload"))?;
         Ok(self.send::<()>(Request { call: Call::Chunk { id, file, nth }, author: None, chunk: Vec::new() }).await?.1)
     }
 
@@ -182,6 +158,64 @@ impl Store for Remote {
     async fn append_log(&self, id: JobId, text: String) -> Result<()> {
         self.call(Call::AppendLog { id, text, fence: None, robot: None, queue: None }).await
     }
+
+    /// A server tells only whether a limit is reached.
+    async fn awaits_limits(&self, claim: Claim) -> Result<bool> {
+        Ok(self.limit_usage(claim.namespace).await?.iter().any(LimitUsage::is_blocking))
+    }
+}
+
+fn not_sent(what: &str) -> Error {
+    Error::misconfigured("the server", format!("{what} needs direct access to the ledger; run it without --server"))
+}
+
+/// Generates `route!`, which gives these calls to the methods of `Remote` with the same names, and refuses the rest.
+macro_rules! sent {
+    ($($method:ident)+) => {
+        macro_rules! route {
+            $(($this:ident.$method $arguments:tt) => { $this.$method $arguments.await };)+
+            ($this:ident.$other:ident $arguments:tt) => {{
+                let _ = ($this, $arguments);
+                Err(not_sent(stringify!($other)))
+            }};
+        }
+    };
+}
+
+sent! {
+    exchange settle heartbeat report spawn changed write_file file_chunk lanes append_log awaits_limits read_log
+    attachments config policies handled_counts limit_usage search failures oldest_ready queues trends cancelled_dependents
+}
+
+/// Builds some calls from the reads that a server answers.
+macro_rules! derive_or_route {
+    ($this:ident.find_job($id:ident, $payloads:ident)) => {
+        if $payloads { $this.job($id).await } else { $this.outline($id).await }
+    };
+    ($this:ident.lives($ids:ident, $parts:ident)) => { derived::each($ids, |id| $this.life(id, $parts)).await };
+    ($this:ident.link_pages($queries:ident)) => { derived::each($queries, |query| $this.links(query)).await };
+    ($this:ident.count_children($ids:ident, $first:ident)) => {
+        derived::each($ids, |id| $this.child_counts(id, $first)).await
+    };
+    ($this:ident.existing($queues:ident)) => { derived::existing($this, $queues).await };
+    ($this:ident.sift($query:ident, $sieve:ident)) => {{
+        drop($sieve);
+        derived::sift($this, $query).await
+    }};
+    // These only speed up a read, which then goes without them.
+    ($this:ident.links_ahead $arguments:tt) => {{
+        let _ = $arguments;
+        Ok(Vec::new())
+    }};
+    ($this:ident.find_steps $arguments:tt) => {{
+        let _ = $arguments;
+        Ok(None)
+    }};
+    ($($call:tt)+) => { route!($($call)+) };
+}
+
+impl Store for Remote {
+    forward_store!(derive_or_route);
 
     fn is_parallel(&self) -> bool {
         false

@@ -63,7 +63,7 @@ impl CallerOps<'_> {
     async fn check_digest(&self, file: &AttachmentId, size: u64, sha256: &str) -> Result<()> {
         let (mut digest, mut read, mut nth) = (Sha256::new(), 0, 0);
         while read < size {
-            match self.ledger.store().upload_chunk(file.clone(), nth).await {
+            match self.ledger.store().file_chunk(None, file.clone(), nth).await {
                 Ok(chunk) => {
                     digest.update(&chunk);
                     (read, nth) = (read + chunk.len() as u64, nth + 1);

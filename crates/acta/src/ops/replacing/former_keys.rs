@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use acta_core::internal::envelope::is_encrypted;
-use acta_core::internal::{if_found, if_supported};
+use acta_core::internal::if_found;
 use acta_core::store::RecordKind;
 use acta_core::{Error, Identity, JobId, Json, Label, Result, rules};
 use serde::{Deserialize, Serialize};
@@ -104,7 +104,7 @@ impl Queue {
         rows: &[(Row<'_>, &Label)],
         table: Option<&ImportTable>,
     ) -> Result<Vec<(usize, Added)>> {
-        let all = if_supported(MOVED.all(&self.ledger, &format!("moved {} ", self.namespace)).await)?;
+        let all = MOVED.all(&self.ledger, &format!("moved {} ", self.namespace)).await?;
         if all.is_empty() {
             return Ok(Vec::new());
         }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use acta_core::internal::if_supported;
 use acta_core::store::Found;
 use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, LinkStatus, Relation};
 use acta_core::{Identity, JobId, Label, Name, Namespace, Result, State};
@@ -240,7 +239,7 @@ impl Jobs {
                 queries.extend(shown_children(id, counts));
             }
         }
-        for (query, page) in queries.iter().zip(if_supported(self.link_pages(&queries).await)?) {
+        for (query, page) in queries.iter().zip(self.link_pages(&queries).await?) {
             let (links, ids) =
                 (known.links.entry(query.id.clone()).or_default(), page.links.iter().map(|link| &link.id));
             match query.relation {
@@ -257,14 +256,16 @@ impl Jobs {
         if parents.is_empty() {
             return Ok(Vec::new());
         }
-        if_supported(self.ledger.store().child_counts_of(parents.to_vec()).await)
+        let counts = self.ledger.store().count_children(parents.to_vec(), None).await?;
+        Ok(counts.into_iter().map(Option::unwrap_or_default).collect())
     }
 
     pub(super) async fn link_pages(&self, queries: &[LinkQuery]) -> Result<Vec<LinkPage>> {
         if queries.is_empty() {
             return Ok(Vec::new());
         }
-        self.ledger.store().link_pages(queries.to_vec()).await
+        let pages = self.ledger.store().link_pages(queries.to_vec()).await?;
+        Ok(pages.into_iter().map(Option::unwrap_or_default).collect())
     }
 
     /// The outlines of these jobs, except those that are missing or that the caller may not read.

@@ -1,5 +1,6 @@
 //! Which jobs still need the code that a patch replaces.
 
+use acta_core::StoreExt as _;
 use acta_core::internal::waits::patch_step;
 use acta_core::store::JobQuery;
 use acta_core::{Error, Result, State};

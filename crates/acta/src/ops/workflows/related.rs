@@ -3,9 +3,10 @@
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
+use acta_core::StoreExt as _;
 use acta_core::internal::links::UNKNOWN_DEPENDENCY;
 use acta_core::internal::steps::StepName;
-use acta_core::internal::{Excerpt, Outcomes, if_supported};
+use acta_core::internal::{Excerpt, Outcomes};
 use acta_core::job::Exception;
 use acta_core::store::JobSpec;
 use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, LinkStatus, Relation};
@@ -237,10 +238,14 @@ impl Ledger {
 
     /// Lets each queue react to finished jobs that its own jobs are linked to, as its next claim would.
     pub(crate) async fn follow_links(&self) -> Result<()> {
+        // A server does this itself after each action.
+        if self.is_remote() {
+            return Ok(());
+        }
         let start = Instant::now();
         while start.elapsed() < FOLLOW_FOR {
             let mut changed = 0;
-            for queue in if_supported(self.store().notified_queues().await)? {
+            for queue in self.store().notified_queues().await? {
                 changed += self.recover(queue).await.or_else(|error| error.is_not_found().then_some(0).ok_or(error))?;
             }
             if changed == 0 {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use acta_core::StoreExt as _;
 use acta_core::history::EventKind;
 use acta_core::internal::{Outcomes, acted_on, gone_on_without_children};
 use acta_core::store::{Action, Amendment, Found, Restart};

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use acta_core::internal::life::LifeParts;
 use acta_core::internal::steps::StepName;
 use acta_core::internal::{
-    Excerpt, KnownWait, SavedSteps, WaitAnswer, WaitQuestion, has_parallel_signal_waits, if_supported, known_waits,
-    replay_warning,
+    Excerpt, KnownWait, SavedSteps, WaitAnswer, WaitQuestion, has_parallel_signal_waits, known_waits, replay_warning,
 };
 use acta_core::rules::files::check_claim;
 use acta_core::store::{Amendment, Amendments, Claimant, JobUpdate};
@@ -110,7 +109,7 @@ impl Jobs {
         tracing::warn!(job = %id, "{}", warning.trim_end());
         let claims = self.ledger.queue_at(queue).claims();
         let saved = async {
-            if_supported(self.append_log(id, warning).await)?;
+            self.append_log(id, warning).await?;
             claims.report(id, Claimant::fence(fence), JobUpdate::Step { name, value }).await
         };
         // The run can do without it, and the next one tries again.

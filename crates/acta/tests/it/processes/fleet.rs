@@ -5,6 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use acta::{Context, Job, JobError, Ledger, Worker};
+use acta_core::StoreExt as _;
 use acta_core::history::EventKind;
 use acta_core::store::{JobFilter, QueueFilter};
 use acta_core::{Namespace, State};

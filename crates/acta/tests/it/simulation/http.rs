@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use acta_core::StoreExt as _;
 use acta_core::history::EndReason;
 use acta_core::internal::{HolderId, Interruption};
 use acta_core::store::{Beat, Claim, ClaimAnswer, ClaimOutcome, Heartbeats, Outcome, SettleAnswer, Settlement, Wave};

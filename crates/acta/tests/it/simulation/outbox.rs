@@ -68,6 +68,23 @@ impl Source for Outbox {
         panic!("the valid {row:?} was quarantined: {reason:?}")
     }
 
+    /// Its rows have no deduplication keys.
+    async fn waiting_keys(&self) -> Result<Vec<(String, String, i64)>> {
+        Ok(Vec::new())
+    }
+
+    async fn quarantined_with(&self, _: &[&str]) -> Result<Vec<(String, String, i64)>> {
+        Ok(Vec::new())
+    }
+
+    async fn postpone(&self, _: &[i64], _: Span) -> Result<()> {
+        unreachable!("only a row with a key is postponed")
+    }
+
+    async fn correct(&self, _: &Row, _: &acta_core::Json) -> Result<bool> {
+        unreachable!()
+    }
+
     async fn standing(&self) -> Result<OutboxStats> {
         unreachable!("only an operator calls this and the following")
     }

@@ -9,11 +9,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use acta_core::StoreExt as _;
 use acta_core::internal::HolderId;
 #[allow(clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
 use acta_core::{
-    explain::*, history::Entry, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*,
-    workflow::*, *,
+    explain::*, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
 };
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
@@ -168,7 +168,7 @@ impl Connection {
         self.condition().holders.insert(holder);
         let (settled, answer) = match &self.client {
             Some(client) => self.counted(settles, client.exchange(wave, (claim, holder), &key)).await?,
-            None => self.store.exchange_with(wave, claim, options).await?,
+            None => self.store.exchange(wave, claim, options).await?,
         };
         // Another request may have freed a limit or a lane while this one was on its way.
         let has_demand = saw_work || self.condition().settles_begun > settles_before;
@@ -220,7 +220,7 @@ impl Connection {
 }
 
 macro_rules! unreliably {
-    ($this:ident.exchange_with($wave:ident, $claim:ident, $options:ident)) => {
+    ($this:ident.exchange($wave:ident, $claim:ident, $options:ident)) => {
         $this.call($this.watched_exchange($this.clock.now(), $wave, $claim, $options)).await
     };
     ($this:ident.settle($wave:ident)) => { unreliably!(by either way $this.settle($wave), true) };
@@ -231,10 +231,10 @@ macro_rules! unreliably {
             None => $this.call($this.store.$method($argument)).await,
         }
     };
-    ($this:ident.recover_with($queue:ident, $contact:ident)) => {
-        $this.now_and_then("recover", $this.store.recover_with($queue, $contact)).await
+    ($this:ident.recover($queue:ident, $contact:ident)) => {
+        $this.now_and_then("recover", $this.store.recover($queue, $contact)).await
     };
-    ($this:ident.due_among($queues:ident)) => { $this.now_and_then("due", $this.store.due_among($queues)).await };
+    ($this:ident.due_queues($queues:ident)) => { $this.now_and_then("due", $this.store.due_queues($queues)).await };
     ($this:ident.prune($queue:ident, $most:ident)) => {
         $this.now_and_then("prune", $this.store.prune($queue, $most)).await
     };

@@ -5,6 +5,7 @@ use std::time::Duration;
 use acta::store::Action;
 use acta::testing::TestLedger;
 use acta::{Context, JobError, JobId, Ledger, State, Worker};
+use acta_core::StoreExt as _;
 use acta_core::history::EndReason;
 use acta_core::internal::life::LifeParts;
 use sqlx::{Connection as _, PgConnection, SqliteConnection};

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use acta_core::StoreExt as _;
 use acta_testkit::postgres::{Server, sql};
 use serde_json::json;
 

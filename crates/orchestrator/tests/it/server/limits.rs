@@ -89,7 +89,10 @@ fn killed_workers_neither_exceed_a_limit_nor_leak_a_slot() {
         let (mut workers, mut random, store) = ([(); 8].map(|()| start()), Seeded::new(1), fixture.store());
         let mut killed_at = 0;
         until("every job succeeds", || {
-            let jobs = acta_testkit::block_on(store.export("queues/q".parse().ok())).unwrap().contents.unwrap().jobs;
+            let jobs =
+                acta_testkit::block_on(acta_core::internal::parts::contents(&*store, "queues/q".parse().unwrap()))
+                    .unwrap()
+                    .jobs;
             let leased: Vec<_> =
                 jobs.values().filter(|job| job.standing.state.is_held()).map(|job| &job.identity.payload).collect();
             assert!(

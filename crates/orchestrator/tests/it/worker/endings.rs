@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::symlink;
 
+use acta_core::StoreExt as _;
 use acta_core::history::EndReason;
 use acta_core::{Clock as _, JobId, State, SystemClock};
 use acta_testkit::block_on;
@@ -66,7 +67,7 @@ fn a_killed_worker_costs_a_job_with_a_timeout_only_its_lease() {
     kill("-KILL", &[unmarked]);
 
     let later = shop.fixture.store_at(SystemClock.now().plus_ms(400_000));
-    block_on(later.recover(Shop::namespace())).unwrap();
+    block_on(later.recover(Shop::namespace(), acta_core::store::Contact::unbroken())).unwrap();
     assert_eq!((shop.state(&id), shop.endings(&id)), (State::Ready, vec![EndReason::WorkerLost]));
 }
 

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use acta_core::StoreExt as _;
 use acta_core::store::{
     Claim, ClaimOutcome, Claimant, Heartbeats, Hold, JobBatch, JobQuery, JobSpec, JobUpdate, Outcome, QueueFilter,
     Report, Settlement, Wave,
@@ -173,8 +174,8 @@ impl Stage {
             let hold = Hold { namespace: queue(), lane: None, paused, actor: None, reason: None };
             self.application.hold(hold).await.unwrap();
         }
-        self.application.due_queues().await.unwrap();
-        self.application.recover(queue()).await.unwrap();
+        self.application.due_queues(None).await.unwrap();
+        self.application.recover(queue(), acta_core::store::Contact::unbroken()).await.unwrap();
         self.application.prune(queue(), 10).await.unwrap();
         self.application.search(JobQuery::new().limit(2)).await.unwrap();
         self.application.queues(QueueFilter::default()).await.unwrap();
