@@ -68,7 +68,8 @@ impl Pair {
                 let folder = tempfile::tempdir()?;
                 let options = acta_store::sqlite::Options { synchronous, ..Default::default() };
                 let store = acta_store::SqliteStore::open(folder.path().join("acta.db"), options)?;
-                let ledger = Ledger::over(std::sync::Arc::new(acta::Observed::over(std::sync::Arc::new(store))));
+                let ledger =
+                    Ledger::over(std::sync::Arc::new(acta::internal::Observed::over(std::sync::Arc::new(store))));
                 Ok(Self { shop: Shop::Sqlite(tempfile::tempdir()?), ledger, _kept: Box::new(folder) })
             }
         }

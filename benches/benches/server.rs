@@ -10,7 +10,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use acta::{Job as _, Json, Ledger, Namespace};
-use acta_core::store::{JobBatch, JobSpec};
+use acta_core::interface::JobBatch;
+use acta_core::model::JobSpec;
 use acta_testkit::postgres::{Database, Server, sql};
 use acta_testkit::work::{Meter as _, PostgresMeter};
 use anyhow::{Context as _, Result, ensure};

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use acta::{Backoff, Context, Job, JobError, Label, Ledger, QueueConfig, State, Worker};
 use acta_core::StoreExt as _;
-use acta_core::store::{Claim, ClaimOutcome, QueueFilter};
+use acta_core::interface::{Claim, ClaimOutcome, QueueFilter};
 use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use acta_core::job::FailureKind;
-use acta_core::store::{Claim, Claimant, Dedup, Failure, JobSpec, Outcome, Settlement, Wave};
+use acta_core::interface::{Claim, Claimant, Failure, Outcome, Settlement, Wave};
+use acta_core::model::{Dedup, FailureKind, JobSpec};
 use acta_core::{Job, Name};
 use acta_store::{PostgresStore, SqliteStore, postgres, sqlite};
 use acta_testkit::fixture::{json, label, namespace};
@@ -126,7 +126,7 @@ async fn run(fixture: &Fixture, lap: impl AsyncFn() -> Result<()>) -> Result<()>
             lap().await?;
             lap().await?;
             queue.live(waves, &lap).await?;
-            fixture.store.recover(namespace(kind), acta_core::store::Contact::unbroken()).await?;
+            fixture.store.recover(namespace(kind), acta_core::interface::Contact::unbroken()).await?;
         }
     }
     Ok(())

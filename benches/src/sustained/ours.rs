@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use acta::ops::SummaryOptions;
 use acta::{Context, Job as _, Ledger, Worker};
-use acta_core::store::{JobBatch, JobSpec};
+use acta_core::interface::JobBatch;
+use acta_core::model::JobSpec;
 use acta_core::{Json, Namespace, State};
 use anyhow::{Context as _, Result, bail};
 use serde_json::json;

@@ -51,7 +51,7 @@ fn every_file_is_in_a_known_folder() {
         let path = entry.unwrap().path();
         let (name, is_empty) =
             (path.file_name().unwrap().to_string_lossy(), path.is_dir() && sources(&path).is_empty());
-        let others = ["internal.rs", "lib.rs", "paths.rs"];
+        let others = ["lib.rs"];
         assert!(is_empty || FOLDERS.contains(&&*name) || others.contains(&&*name), "{name}");
     }
 }

@@ -1,7 +1,7 @@
 //! Which limits a queue accepts, and how they are written.
 
 use acta_core::QueueConfig;
-use acta_core::limit::{Limit, Quota, Rate};
+use acta_core::model::{Limit, Quota, Rate};
 
 fn slots(count: u32) -> Quota {
     Quota::default().concurrency(count)

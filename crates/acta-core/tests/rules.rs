@@ -1,9 +1,10 @@
 //! What stores rely on in the rules, and the conformance suite cannot see.
 
-use acta_core::policy::{MAX_ENQUEUED, MAX_PER_CALL};
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Hold, JobBatch, JobSpec, Outcome, Settlement, Wave};
-use acta_core::{JobId, JobState, Json, Label, MemoryQueue, Name, Namespace, QueueSettings, Rules, Seeded, Span};
-use acta_core::{State, Timestamp};
+use acta_core::interface::{Claim, ClaimOutcome, Claimant, Hold, JobBatch, Outcome, Settlement, Wave};
+use acta_core::model::{JobSpec, MAX_ENQUEUED, MAX_PER_CALL};
+use acta_core::{
+    JobId, JobState, Json, Label, MemoryQueue, Name, Namespace, QueueSettings, Rules, Seeded, Span, State, Timestamp,
+};
 
 fn now() -> Timestamp {
     Timestamp::from_millis(1_000_000)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use acta_core::State;
-use acta_core::transition::{Event, transition};
+use acta_core::model::{Event, transition};
 
 fn diagram() -> String {
     let mut arrows: BTreeMap<(u8, u8), Vec<String>> = BTreeMap::new();

@@ -1,7 +1,7 @@
 //! What workflows and operator actions decide without a ledger.
 
-use acta_core::store::{Action, Claimant, JobBatch, JobSpec};
-use acta_core::workflow::{ChildCounts, LinkStatus, MAX_SPAWNED, Spawn, Spawned};
+use acta_core::interface::{Action, Claimant, JobBatch, Spawn, Spawned};
+use acta_core::model::{ChildCounts, JobSpec, LinkStatus, MAX_SPAWNED};
 use acta_core::{JobId, Json, Name, State, Timestamp};
 
 #[test]

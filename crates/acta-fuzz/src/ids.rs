@@ -3,8 +3,8 @@
 use std::fmt::{Debug, Display};
 
 use acta::internal::grants::Grant;
-use acta_core::limit::Rate;
-use acta_core::store::JobQuery;
+use acta_core::interface::JobQuery;
+use acta_core::model::Rate;
 use acta_core::{AttachmentId, FileName, JobId, Label, Name, Namespace, Result, Seeded, Span, Timestamp, Traceparent};
 
 /// What is accepted is written in a form that gives the same value. A refusal fits on one short line.

@@ -1,11 +1,11 @@
 //! Searches, filters, pointers and the grouping of error messages.
 
-use acta_core::StoreExt as _;
-use acta_core::internal::{Signature, has_value_at};
-use acta_core::job::FailureKind;
+use acta_core::interface::{Failure, JobBatch, JobQuery};
+use acta_core::model::grouping::Signature;
+use acta_core::model::{FailureKind, JobSpec};
 use acta_core::snapshot::MemoryStore;
-use acta_core::store::{Failure, JobBatch, JobQuery, JobSpec};
-use acta_core::{Job, Json, ManualClock, Seeded, State, Store, Timestamp};
+use acta_core::value::pointer::has_value_at;
+use acta_core::{Job, Json, ManualClock, Seeded, State, Store, StoreExt as _, Timestamp};
 use acta_ops::filter::{Filter, payload_cell};
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
 
 use acta::internal::spelling::lone_separator;
 use acta::ops::Conflict;
-use acta_core::store::{Found, JobQuery};
+use acta_core::interface::{Found, JobQuery};
 use acta_core::{Error, Item, Json, Namespace, Result};
 use indexmap::{IndexMap, IndexSet};
 use rust_xlsxwriter::{Workbook, XlsxError};

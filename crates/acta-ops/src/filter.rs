@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use acta::ops::JobQuery;
-use acta_core::internal::{MAX_TIME_BYTES, check_length};
+use acta_core::value::{MAX_TIME_BYTES, check_length};
 use acta_core::{Error, Json, Name, Result, Timestamp};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::{MAX_METADATA, bounded};
-use acta_core::store::{Dedup, JobSpec};
-use acta_core::workflow::MAX_EDGES;
+use acta_core::model::{Dedup, JobSpec, MAX_EDGES, MAX_METADATA, bounded};
 use acta_core::{
     Attachment, AttachmentId, Attributes, Backoff, Error, JobId, Json, Label, Name, OnDuplicate, Result, Span,
     Timestamp, Traceparent,

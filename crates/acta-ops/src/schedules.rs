@@ -80,7 +80,7 @@ pub struct ScheduleRequest {
     #[schema(max_length = 100)]
     timezone: Option<String>,
     /// Up to 1,000 days on which it does not fire: `2027-03-26`, or `12-25` for every year.
-    #[serde(default, deserialize_with = "acta_core::internal::bounded::optional_list::<1_000, _, _>")]
+    #[serde(default, deserialize_with = "acta_core::model::bounded::optional_list::<1_000, _, _>")]
     #[schema(max_items = 1_000, max_length = 13)]
     holidays: Option<Vec<String>>,
     business_day: Option<BusinessDay>,

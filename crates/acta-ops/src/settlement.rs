@@ -1,9 +1,9 @@
 //! Settlements as robots write them, over HTTP or on a wave processor's stdout.
 
-use acta_core::history::EndReason;
-use acta_core::internal::{Interruption, PendingWait, RunFacts, conclude, suspension};
-use acta_core::job::FailureKind;
-use acta_core::store::{Failure, Outcome};
+use acta_core::interface::{Failure, Interruption, Outcome};
+use acta_core::model::{EndReason, FailureKind};
+use acta_core::rules::conclusion::{RunFacts, conclude};
+use acta_core::rules::waits::{PendingWait, suspension};
 use acta_core::{Error, JobId, Json, Name, Result, Span, Timestamp};
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -48,7 +48,7 @@ pub struct SettlementInput {
     /// The signal to wait for.
     signal: Option<Name>,
     /// Instead of `signal` and `until`: each `pending` of the run. The job wakes when the first of them ends.
-    #[serde(default, deserialize_with = "acta_core::internal::bounded::list::<30_000, _, _>")]
+    #[serde(default, deserialize_with = "acta_core::model::bounded::list::<30_000, _, _>")]
     #[schema(max_items = 30_000)]
     waits: Vec<PendingWait>,
     /// Why a release or a snooze gives the job back: `shut-down`, `outage`, `interrupted`, `batch-failed`, `held`,
@@ -78,7 +78,7 @@ impl SettlementInput {
     /// Whether the job was claimed ahead, and is given back before its start.
     pub fn is_held_back(&self) -> bool {
         let stop = self.facts.as_ref().and_then(|facts| facts.stop);
-        self.outcome == OutcomeName::Stopped && stop == Some(acta_core::internal::StopCause::HeldBack)
+        self.outcome == OutcomeName::Stopped && stop == Some(acta_core::rules::conclusion::StopCause::HeldBack)
     }
 
     /// Takes the run to have ended at `now`, unless its facts say when it did.

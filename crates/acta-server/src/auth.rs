@@ -9,7 +9,7 @@ use acta::internal::grants::{Right, Scope};
 use acta::internal::rights::Rights;
 use acta::internal::sessions;
 use acta::internal::tokens::{self, StoredToken, Token};
-use acta_core::store::{Claimant, Found, JobQuery};
+use acta_core::interface::{Claimant, Found, JobQuery};
 use acta_core::{Family, Label, Name, Namespace};
 use acta_ops::filter::Filter;
 use axum::extract::FromRequestParts;

@@ -2,7 +2,7 @@
 
 use acta_core::Error;
 use acta_ops::import::{ImportError, Outline};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};

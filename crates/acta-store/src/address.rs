@@ -223,7 +223,6 @@ impl FromStr for Address {
 
 impl Address {
     /// The same text in every process on this machine that opens this ledger in the same way, whatever its folder.
-    #[doc(hidden)]
     pub fn place(&self) -> String {
         #[cfg(any(feature = "sqlite", feature = "file"))]
         let full = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone()).display().to_string();

@@ -3,8 +3,8 @@
 use std::cell::OnceCell;
 use std::ops::Range;
 
-use acta_core::policy::MAX_PER_CALL;
-use acta_core::store::{Amendments, Operated, Operation};
+use acta_core::interface::{Amendments, Operated, Operation};
+use acta_core::model::MAX_PER_CALL;
 use acta_core::{Clock, JobId, Namespace, Result, Rows, Rules};
 
 /// How long a transaction keeps taking on further jobs.
@@ -69,7 +69,7 @@ impl Bulk {
         F: Future<Output = Result<Vec<Result<Operated>>>>,
     {
         let count = self.ids().len();
-        acta_core::internal::check_size("number of jobs", count, MAX_PER_CALL)?;
+        acta_core::value::check_size("number of jobs", count, MAX_PER_CALL)?;
         let mut results = write(self.part(0..count.min(most))).await?;
         let mut done = results.len();
         while results.len() < count {
@@ -89,7 +89,7 @@ impl Bulk {
 
 #[cfg(test)]
 mod tests {
-    use acta_core::store::Action;
+    use acta_core::interface::Action;
     use acta_core::{Error, State};
 
     use super::*;

@@ -2,11 +2,11 @@
 
 use std::future::Future;
 
-use acta_core::store::{Enqueued, JobBatch, Settlement};
+use acta_core::interface::{Enqueued, JobBatch, Settlement};
 use acta_core::{Definition, Namespace, Result};
 
 use crate::Opened;
-use crate::internal::StepConnection;
+use crate::StepConnection;
 
 /// Restricts [`Caller`] to the drivers that this crate supports.
 pub trait Sealed {}
@@ -20,7 +20,6 @@ pub trait Caller: Sealed + StepConnection + Send {
     /// Enqueues already validated jobs atomically. Returns one result per job, in order.
     ///
     /// `definition` is given if the job type may be unregistered. SQLite registers it in the same transaction.
-    #[doc(hidden)]
     fn enqueue(
         &mut self,
         ledger: &Opened,
@@ -29,7 +28,6 @@ pub trait Caller: Sealed + StepConnection + Send {
     ) -> impl Future<Output = Result<Vec<Enqueued>>> + Send;
 
     /// Applies a settlement whose outcome is a success.
-    #[doc(hidden)]
     fn complete(
         &mut self,
         ledger: &Opened,

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::path::PathBuf;
 
 #[cfg(any(feature = "sqlite", feature = "file"))]
-use acta_core::store::Finding;
+use acta_core::interface::Finding;
 use acta_core::{Error, Result};
 
 use crate::platform;

@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::QueueConfig;
-use acta_core::job::LaneNumber;
-use acta_core::limit::Throttle;
-use acta_core::memory::Common;
-use acta_core::memory::Contents;
-use acta_core::rows::{Lane, Rows};
-use acta_core::{Detail, Job, Namespace, Result};
+use acta_core::interface::{Common, Contents};
+use acta_core::model::{Lane, LaneNumber, Throttle};
+use acta_core::rules::Rows;
+use acta_core::{Detail, Job, Namespace, QueueConfig, Result};
 
 /// The numbers that the source's lanes have in this ledger.
 pub(crate) type LaneNumbers = BTreeMap<LaneNumber, LaneNumber>;

@@ -1,7 +1,7 @@
 //! Pages of related jobs, for the SQL providers.
 
-use acta_core::store::Found;
-use acta_core::workflow::{LinkPage, LinkQuery, LinkStatus};
+use acta_core::interface::{Found, LinkPage, LinkQuery};
+use acta_core::model::LinkStatus;
 use acta_core::{JobId, Result};
 
 use crate::search::Searchable;
@@ -39,7 +39,7 @@ pub(crate) fn page(db: &mut impl Searchable, query: &LinkQuery, links: Vec<LinkR
 }
 
 /// What `doctor` reports for `count` jobs whose links are incomplete. `id` is one of them.
-pub(crate) fn missing(place: &str, count: i64, id: &str, fix: &str) -> acta_core::store::Finding {
+pub(crate) fn missing(place: &str, count: i64, id: &str, fix: &str) -> acta_core::interface::Finding {
     let what = format!("the index of dependencies and children is incomplete for {id} and {} more jobs", count - 1);
-    acta_core::store::Finding::new(place, what, fix)
+    acta_core::interface::Finding::new(place, what, fix)
 }

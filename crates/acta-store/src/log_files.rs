@@ -5,11 +5,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use acta_core::internal::log;
-use acta_core::store::{Amendment, Amendments, JobQuery, Operated};
+use acta_core::interface::{Amendment, Amendments, JobQuery, Operated};
+use acta_core::model::log;
 use acta_core::{Error, JobId, Namespace, Result, Store};
 
-use crate::internal::health::Recurring;
+use crate::health::Recurring;
 
 static UNREADABLE: Recurring = Recurring::new("cannot read a log file of release 0.1.0");
 

@@ -51,11 +51,16 @@ impl MigrateOptions {
 
     /// Refuses a migration that would stop admitting any of the processes with these records.
     #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
-    pub(crate) fn check_processes(&self, records: &[acta_core::store::Record], oldest: u32) -> acta_core::Result<()> {
+    pub(crate) fn check_processes(
+        &self,
+        records: &[acta_core::interface::Record],
+        oldest: u32,
+    ) -> acta_core::Result<()> {
         if self.force {
             return Ok(());
         }
-        let processes = records.iter().map(acta_core::store::Record::decode).collect::<acta_core::Result<Vec<_>>>()?;
+        let processes =
+            records.iter().map(acta_core::interface::Record::decode).collect::<acta_core::Result<Vec<_>>>()?;
         acta_core::Process::check_none_older(&processes, oldest)
     }
 }

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use acta_core::Result;
-use acta_core::store::Finding;
+use acta_core::interface::Finding;
 
 use crate::Address;
-use crate::internal::replaced;
+use crate::replaced;
 
 /// Options that give a new file to its owner alone. On Windows, the folder's access list decides.
 pub fn private_file() -> OpenOptions {

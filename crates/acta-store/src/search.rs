@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use acta_core::internal::page_bytes;
-use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::store::{FailurePage, Found, JobQuery, OpenFailure, Page, Sieve, Sifted};
+use acta_core::interface::{FailurePage, Found, JobQuery, OpenFailure, Page, Sieve, Sifted, page_bytes};
+use acta_core::model::MAX_BYTES_PER_CALL;
 use acta_core::{Error, Job, Namespace, Result, State, Timestamp};
 
 /// The largest job whose text the database searches.

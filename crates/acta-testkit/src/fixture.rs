@@ -4,14 +4,14 @@ use std::any::Any;
 use std::future::Future;
 use std::sync::Arc;
 
-use acta_core::StoreExt as _;
-use acta_core::stats::Activity;
-use acta_core::store::{
-    Action, Amendment, Amendments, Claim, ClaimOutcome, Claimant, Dedup, EmptyClaim, Enqueued, Found, Heartbeats,
-    JobBatch, JobFilter, JobSpec, JobUpdate, Operated, Operation, Outcome, QueueFilter, Report, Restart, SettleAnswer,
-    Settlement, Wave,
+use acta_core::interface::{
+    Action, Amendment, Amendments, Claim, ClaimOutcome, Claimant, EmptyClaim, Enqueued, Found, Heartbeats, JobBatch,
+    JobFilter, JobUpdate, Operated, Operation, Outcome, QueueFilter, Report, Restart, SettleAnswer, Settlement, Wave,
 };
-use acta_core::{Item, Job, JobId, Json, Label, ManualClock, Namespace, Result, Seeded, Span, State, Store, Timestamp};
+use acta_core::model::{Activity, Dedup, JobSpec};
+use acta_core::{
+    Item, Job, JobId, Json, Label, ManualClock, Namespace, Result, Seeded, Span, State, Store, StoreExt as _, Timestamp,
+};
 
 /// The start time of every test: 2026-10-03T09:12:00Z.
 pub const START: i64 = 1_791_018_720_000;
@@ -69,7 +69,7 @@ macro_rules! spec {
     (@value $field:ident) => { $field };
     (@value $field:ident $value:expr) => { $value };
     ($($field:ident $(: $value:expr)?,)* ..$base:expr $(,)?) => {{
-        let mut job: acta_core::store::JobSpec = $base;
+        let mut job: acta_core::model::JobSpec = $base;
         $(job.$field = $crate::spec!(@value $field $($value)?);)*
         job
     }};
@@ -123,8 +123,8 @@ impl Fixture {
     /// Registers a robot as a worker of an existing queue.
     pub async fn register(&self, path: &str, robot: &str) {
         let (id, robot, host, version) = (label(robot), label(robot), label("host"), label("1"));
-        let info = acta_core::stats::WorkerInfo { id, robot, host, pid: 1, version, concurrency: 1, running: 0 };
-        let worker = Some(acta_core::stats::Presence::Here(info));
+        let info = acta_core::model::WorkerInfo { id, robot, host, pid: 1, version, concurrency: 1, running: 0 };
+        let worker = Some(acta_core::model::Presence::Here(info));
         let beats = Heartbeats { namespace: namespace(path), beats: Vec::new(), lease: None, worker };
         self.store.heartbeat(beats).await.unwrap();
     }
@@ -283,6 +283,6 @@ pub fn ids(jobs: &[Job]) -> Vec<JobId> {
 /// Sets a queue's lease and retention, and leaves its other settings.
 pub async fn set_defaults(store: &dyn Store, queue: Namespace, settings: acta_core::QueueSettings) -> Result<()> {
     let before = store.config(queue.clone()).await?;
-    let after = acta_core::internal::join_config(&settings, before.clone());
+    let after = acta_core::model::join_config(&settings, before.clone());
     store.swap_config(queue, before, after).await.map(|is_swapped| assert!(is_swapped))
 }

@@ -1,7 +1,8 @@
 //! Invariant checks for any ledger.
 
-use acta_core::store::{Finding, Found, JobFilter, QueueFilter};
-use acta_core::{Error, Store, checks};
+use acta_core::admin::checks;
+use acta_core::interface::{Finding, Found, JobFilter, QueueFilter};
+use acta_core::{Error, Store};
 
 /// Audits the whole ledger and describes each violation.
 pub async fn violations(store: &dyn Store) -> Result<Vec<String>, Error> {
@@ -9,7 +10,7 @@ pub async fn violations(store: &dyn Store) -> Result<Vec<String>, Error> {
     let mut findings: Vec<Finding> = store.examine().await?;
     let mut whole = checks::UniquenessCheck::default();
     for (queue, tallies) in &overview.queues {
-        let contents = acta_core::internal::parts::contents(store, queue.namespace.clone()).await?;
+        let contents = acta_core::interface::parts::contents(store, queue.namespace.clone()).await?;
         findings.extend(checks::contradictions(&contents, tallies));
         findings.extend(whole.add(&contents));
     }

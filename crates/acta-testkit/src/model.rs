@@ -8,19 +8,15 @@ mod workflows;
 
 use std::fmt::Write;
 
-use acta_core::StoreExt as _;
-use acta_core::history::EndReason;
-use acta_core::internal::failure_queue::{Notice, Withdrawal};
-use acta_core::internal::gate::Gate;
-use acta_core::internal::life::LifeParts;
-use acta_core::internal::{Interruption, NextOutlook};
-use acta_core::job::FailureKind;
-use acta_core::stats::{Presence, WorkerInfo};
-use acta_core::store::{
-    Action, Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, Claimant, Dedup, Failure, Heartbeats, Hold, JobBatch,
-    JobSpec, JobUpdate, LaneFilter, Operation, Outcome, QueueFilter, RecordKind, Report, Settlement, Wave,
+use acta_core::interface::{
+    Action, Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, Claimant, Failure, Heartbeats, Hold, Interruption,
+    JobBatch, JobUpdate, LaneFilter, LifeParts, NextOutlook, Operation, Outcome, QueueFilter, RecordKind, Report,
+    Settlement, Wave,
 };
-use acta_core::{Backoff, Definition, Error, Item, JobId, Name, QueueSettings, Span, Store, Timestamp};
+use acta_core::model::failure_queue::{Notice, Withdrawal};
+use acta_core::model::gate::Gate;
+use acta_core::model::{Dedup, EndReason, FailureKind, JobSpec, Presence, WorkerInfo};
+use acta_core::{Backoff, Definition, Error, Item, JobId, Name, QueueSettings, Span, Store, StoreExt as _, Timestamp};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
@@ -205,7 +201,7 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
                         .exchange(
                             Some(wave),
                             claim(fixture, *path, shape).await,
-                            acta_core::store::ClaimOptions::default()
+                            acta_core::interface::ClaimOptions::default()
                         )
                         .await
                 ),
@@ -316,7 +312,7 @@ async fn claim_and_look_ahead(store: &dyn Store, claim: Claim) -> acta_core::Res
 }
 
 async fn claim_twice(store: &dyn Store, claim: Claim, options: ClaimOptions) -> String {
-    use acta_core::internal::receipt::{KIND, Receipt};
+    use acta_core::interface::receipt::{KIND, Receipt};
     let wave = Wave { namespace: claim.namespace.clone(), settlements: Vec::new() };
     let key = options.receipt.clone().unwrap_or_default();
     let first = store.exchange(None, claim.clone(), options).await;
@@ -327,7 +323,7 @@ async fn claim_twice(store: &dyn Store, claim: Claim, options: ClaimOptions) -> 
         .exchange(
             Some(wave),
             Claim::one(claim.namespace, claim.robot),
-            acta_core::store::ClaimOptions::new(Some(key.clone()), false),
+            acta_core::interface::ClaimOptions::new(Some(key.clone()), false),
         )
         .await;
     let record = store.records(KIND.into(), Some(key)).await.unwrap_or_else(|error| panic!("{error}")).pop();
@@ -436,7 +432,7 @@ fn outcome(shape: OutcomeShape, now: Timestamp) -> Outcome {
     let number = shape.number;
     let signal = || {
         Some(if number > 224 {
-            acta_core::Name::trusted(acta_core::internal::waits::ANY_SIGNAL)
+            acta_core::Name::trusted(acta_core::model::waits::ANY_SIGNAL)
         } else {
             name(number % 2)
         })

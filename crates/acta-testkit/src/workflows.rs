@@ -1,9 +1,10 @@
 //! Helpers for tests of dependencies and children.
 
-use acta_core::StoreExt as _;
-use acta_core::store::{Claimant, Enqueued, Failure, JobBatch, JobSpec, Outcome};
-use acta_core::workflow::{LinkQuery, LinkStatus, Relation, Spawn, Spawned, wait_for_children};
-use acta_core::{Job, JobId, Name, Result, State};
+use acta_core::interface::{
+    Claimant, Enqueued, Failure, JobBatch, LinkQuery, Outcome, Relation, Spawn, Spawned, wait_for_children,
+};
+use acta_core::model::{JobSpec, LinkStatus};
+use acta_core::{Job, JobId, Name, Result, State, StoreExt as _};
 
 use crate::fixture::{Fixture, json, label, namespace};
 
@@ -21,7 +22,7 @@ pub fn plain() -> JobSpec {
 
 /// A failure that no retry follows, outside job queues.
 pub fn rejected() -> Outcome {
-    Outcome::Failed(Failure::new(acta_core::job::FailureKind::Business, "rejected"))
+    Outcome::Failed(Failure::new(acta_core::model::FailureKind::Business, "rejected"))
 }
 
 /// Chains the options of a job.
@@ -51,7 +52,7 @@ pub trait Options: Sized {
     /// Sets its deduplication key.
     #[must_use]
     fn unique(self, key: &str) -> Self {
-        self.with(|job| job.dedup = Some(acta_core::store::Dedup { key: label(key), while_live: false }))
+        self.with(|job| job.dedup = Some(acta_core::model::Dedup { key: label(key), while_live: false }))
     }
 }
 
@@ -104,7 +105,7 @@ impl Fixture {
     /// The states of these jobs, after every queue has acted on its notices.
     pub async fn settled<const N: usize>(&self, ids: [&JobId; N]) -> [State; N] {
         while let Some(queue) = self.store.notified_queues().await.unwrap().pop() {
-            self.store.recover(queue, acta_core::store::Contact::unbroken()).await.unwrap();
+            self.store.recover(queue, acta_core::interface::Contact::unbroken()).await.unwrap();
         }
         let mut states = [State::Ready; N];
         for (state, id) in states.iter_mut().zip(ids) {

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use acta_core::internal::UNSTORABLE;
-use acta_core::job::FailureKind;
-use acta_core::store::{Failure, Outcome};
+use acta_core::interface::{Failure, Outcome};
+use acta_core::model::FailureKind;
+use acta_core::rules::plan::UNSTORABLE;
 use acta_core::{Json, Span};
-use acta_store::internal::TransactionFault;
+use acta_store::TransactionFault;
 use serde::Serialize;
 
 /// Why a handler did not finish its job.

@@ -1,6 +1,6 @@
 //! The id by which a client notices that its ledger was replaced. A backup or a copy keeps it.
 
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
 use acta_core::{Result, Timestamp};
 
 use crate::Ledger;

@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use acta_core::StoreExt as _;
-use acta_core::store::{Enqueued, Found, JobBatch, JobSpec, Operated};
+use acta_core::interface::{Enqueued, Found, JobBatch, Operated};
+use acta_core::model::JobSpec;
 use acta_core::{
-    Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Store, SystemClock, Traceparent,
+    Clock, Definition, Error, JobId, Json, Label, Name, Namespace, Result, Store, StoreExt as _, SystemClock,
+    Traceparent,
 };
-use acta_store::internal::batcher::Batcher;
+use acta_store::batcher::Batcher;
 use serde::Serialize;
 use tokio::sync::OnceCell;
 
@@ -103,12 +104,12 @@ impl Ledger {
     /// Opens a ledger, creating it if needed. The address is `sqlite:<file>`, `file:<folder>` or `postgres://…`.
     /// A ledger of an earlier release is refused; see [`Ledger::migrate_and_open`].
     ///
-    /// Its calls are counted, timed and traced ([`crate::Observed`]). If `ACTA_ENCRYPTION_KEYS` is set, it has [`Encryption`].
+    /// Its calls are counted, timed and traced. If `ACTA_ENCRYPTION_KEYS` is set, it has [`Encryption`].
     #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
     pub async fn open(url: &str) -> Result<Self> {
         let address: acta_store::Address = url.parse()?;
         let opened = address.opened(Arc::new(SystemClock)).await?;
-        let store: Arc<dyn Store> = Arc::new(crate::Observed::over(opened.store()));
+        let store: Arc<dyn Store> = Arc::new(crate::observed::Observed::over(opened.store()));
         let inner = Inner { opened: Some(opened), ..Inner::new(store, Arc::new(SystemClock)) };
         Ok(Self::of(inner).at(&address.place()).middleware(Encryption::from_environment()?))
     }
@@ -124,6 +125,7 @@ impl Ledger {
     }
 
     /// Wraps any store, using the system clock. If `ACTA_ENCRYPTION_KEYS` is set, it has [`Encryption`].
+    #[doc(hidden)]
     pub fn over(store: Arc<dyn Store>) -> Self {
         // The store has no address, so take it that a program uses the same one whenever it starts in the same way.
         let start = (std::env::current_dir().ok(), std::env::args_os().collect::<Vec<_>>());
@@ -133,6 +135,7 @@ impl Ledger {
 
     /// Wraps any store that uses this clock. It is for tests: a claim lasts exactly as long as its lease, even through
     /// an outage or its worker's death.
+    #[doc(hidden)]
     pub fn by_clock(store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Self {
         Self::of(Inner::new(store, clock))
     }
@@ -264,6 +267,7 @@ impl Ledger {
     }
 
     /// The underlying store. [`crate::ops`] has the operations that add validation and auditing to it.
+    #[doc(hidden)]
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.inner.store
     }

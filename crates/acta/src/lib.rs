@@ -32,19 +32,13 @@ mod stop_signals;
 pub mod testing;
 mod worker;
 
-/// The rules and all types of the [`Store`] trait, for applications that depend on `acta` alone.
-pub use acta_core;
-pub use acta_core::job::FailureKind;
-pub use acta_core::limit::{Limit, LimitUsage, Quota, Rate, Windows};
-pub use acta_core::store::{Enqueued, Failure, Found, Operated, Outcome};
-pub use acta_core::worker::{Note, StopReason, Ticket};
+pub use acta_core::interface::{Enqueued, Failure, Found, Operated, Outcome};
+pub use acta_core::loops::worker::{Note, StopReason, Ticket};
+pub use acta_core::model::{FailureKind, Limit, LimitUsage, Quota, Rate, Windows};
 pub use acta_core::{
-    Attributes, FailedJob, Item, Job as StoredJob, ManualClock, OnDuplicate, OnLaneFailure, QueueConfig, QueueSettings,
-    store,
-};
-pub use acta_core::{
-    Backoff, Clock, Definition, Error, Format, JobId, Json, Label, Name, Namespace, Process, Result, Span, State,
-    Store, SystemClock, Timestamp, Traceparent,
+    Attributes, Backoff, Clock, Definition, Error, FailedJob, Format, Item, Job as StoredJob, JobId, Json, Label,
+    ManualClock, Name, Namespace, OnDuplicate, OnLaneFailure, Process, QueueConfig, Result, Span, State, SystemClock,
+    Timestamp, Traceparent,
 };
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use acta_store::Caller;
@@ -58,7 +52,6 @@ pub use enqueue::prepare::Prepared;
 pub use error::JobError;
 pub use ledger::Ledger;
 pub use middleware::{Middleware, Next, NextBatch};
-pub use observed::Observed;
 pub use schedule::{BusinessDay, Calendar, Missed, Overlap, Schedule, ScheduleStatus, Scheduler};
 pub use shutdown::shutdown_signal;
 pub use worker::Worker;

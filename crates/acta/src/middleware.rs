@@ -5,7 +5,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
-use acta_core::store::{JobSpec, Outcome};
+use acta_core::interface::Outcome;
+use acta_core::model::JobSpec;
 use acta_core::{Namespace, Result, Traceparent};
 use tracing::Instrument as _;
 

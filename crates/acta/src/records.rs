@@ -2,8 +2,8 @@
 
 use std::marker::PhantomData;
 
-use acta_core::internal::unknown;
-use acta_core::store::{Record, RecordKind, RecordQuery};
+use acta_core::interface::{Record, RecordKind, RecordQuery};
+use acta_core::model::unknown;
 use acta_core::{Error, Json, Result, Timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -10,7 +10,8 @@ use std::io::Result;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use acta_core::internal::{HolderId, sha256};
+use acta_core::model::HolderId;
+use acta_core::value::sha256;
 
 /// A claim that was on its way may still take jobs for a dead worker. So a death is reported again after this time.
 pub(crate) const ECHO: Duration = Duration::from_secs(3);
@@ -110,7 +111,7 @@ mod system {
         if cfg!(target_os = "linux") {
             fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
         } else {
-            Some(acta_store::internal::host_name())
+            Some(acta_store::host_name())
         }
     }
 

@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::StoreExt as _;
-use acta_core::internal::{Plan, RunFacts, conclude};
-use acta_core::store::{Claim, ClaimOutcome, Claimant, JobQuery, Outcome};
-use acta_core::worker::Ticket;
-use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Span, State, Timestamp};
-use acta_store::internal::memory_store;
+use acta_core::interface::{Claim, ClaimOutcome, Claimant, JobQuery, Outcome};
+use acta_core::loops::worker::Ticket;
+use acta_core::rules::conclusion::{RunFacts, conclude};
+use acta_core::rules::plan::Plan;
+use acta_core::{Clock, Item, JobId, Label, ManualClock, Result, Span, State, StoreExt as _, Timestamp};
+use acta_store::memory_store;
 
 use crate::enqueue::job::{Job, name_of, namespace_of};
 use crate::handler::{Handler, panicked};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use acta::ops::{Attachment, Claims, FileName, Jobs, Queue, Upload};
 use acta_core::JobId;
-use acta_core::store::Claimant;
+use acta_core::interface::Claimant;
 use anyhow::{Context as _, Result};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

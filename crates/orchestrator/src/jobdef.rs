@@ -125,7 +125,7 @@ impl Jobdef {
     /// The machine and the path of its file.
     pub(crate) fn origin(&self) -> String {
         let path = std::path::absolute(&self.path).unwrap_or_else(|_| self.path.clone());
-        format!("{} {}", acta_store::internal::host_name(), path.display())
+        format!("{} {}", acta_store::host_name(), path.display())
     }
 
     /// The queue that `run` and the schedule add jobs to. It defaults to the job queue with the jobdef's name.
@@ -146,7 +146,7 @@ impl Jobdef {
 
     /// Whether it is an on-failure handler. It then has the failed job's name, whose definition it must not replace.
     pub(crate) fn handles_failures(&self) -> bool {
-        acta_core::internal::failure_queue::source(&self.home()).is_some()
+        acta_core::model::failure_queue::source(&self.home()).is_some()
     }
 
     /// The environment variables from `env`, then those that `pass_env` takes from this process, which override them.

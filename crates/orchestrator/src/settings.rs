@@ -7,10 +7,11 @@ mod security;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use acta::{Encryption, Ledger, Observed};
+use acta::internal::Observed;
+use acta::{Encryption, Ledger};
 use acta_core::{Clock, Family, Label, Namespace, Store, SystemClock, Timestamp};
 use acta_store::Address;
-use acta_store::internal::memory_store;
+use acta_store::memory_store;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde::Deserialize;

@@ -1,6 +1,8 @@
 //! Checking and copying a whole ledger, through any store.
 
-pub(crate) mod checks;
-pub(crate) mod copy;
+pub mod checks;
+mod copy;
 mod files;
 mod waiters;
+
+pub use copy::*;

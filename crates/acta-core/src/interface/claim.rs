@@ -36,7 +36,6 @@ impl Claim {
     }
 
     /// A wave of the same queue that settles nothing.
-    #[doc(hidden)]
     pub fn empty_wave(&self) -> Wave {
         Wave { namespace: self.namespace.clone(), settlements: Vec::new() }
     }
@@ -52,20 +51,15 @@ pub struct ClaimOptions {
     /// The claimer settles the attempts that time out. An expired lease is then always a lost one.
     pub reports_timeouts: bool,
     /// The worker that claims, if it is one of Acta's.
-    #[doc(hidden)]
     pub holder: Option<crate::model::Holder>,
     /// Decides whether other workers' expired leases are taken.
-    #[doc(hidden)]
     pub contact: super::Contact,
     /// Asks for `receipt::NOT_REPEATED` in place of no reason, if the store knows that the claim has no receipt.
-    #[doc(hidden)]
     pub denies_repeat: bool,
     /// For an [`Outlook`]: the caller looks again within this time, so it need not be told of anything later. Jobs
     /// that a limit or a suspension holds back for that long then leave the claim idle.
-    #[doc(hidden)]
     pub horizon: Option<Span>,
     /// Asks the claim for the [`Outlook`] of the next one.
-    #[doc(hidden)]
     pub next_outlook: Option<NextOutlook>,
 }
 
@@ -88,10 +82,8 @@ pub struct Outlook {
     /// An earlier claim with the same [`ClaimOptions::receipt`] has taken jobs.
     pub has_receipt: bool,
     /// The queue is known not to exist.
-    #[doc(hidden)]
     pub is_missing: bool,
     /// A pause or a suspension is known to bind this robot, and another robot's claim may not be idle.
-    #[doc(hidden)]
     pub is_suspended: bool,
 }
 

@@ -14,7 +14,6 @@ pub struct JobBatch {
     pub jobs: Vec<JobSpec>,
     /// Other callers wait for this batch. If a transaction has locked the key, lane or name of one job, the store soon
     /// gives up with the code `locked`, so that each job can be added alone.
-    #[doc(hidden)]
     pub is_shared: bool,
     /// Nothing is added unless the ledger still holds this record.
     pub only_if: Option<Box<Record>>,
@@ -27,7 +26,6 @@ impl JobBatch {
     }
 
     /// Sets `is_shared`.
-    #[doc(hidden)]
     pub fn shared(self, is_shared: bool) -> Self {
         Self { is_shared, ..self }
     }

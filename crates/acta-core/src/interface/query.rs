@@ -160,7 +160,7 @@ pub struct JobFilter {
     pub key: Option<Label>,
     /// Enqueued at or after.
     pub since: Option<Timestamp>,
-    /// The pagination cursor, from [`Page::next`](crate::store::Page::next).
+    /// The pagination cursor, from [`Page::next`](crate::interface::Page::next).
     pub after_row: Option<u64>,
     /// The maximum number of results.
     pub limit: usize,

@@ -161,7 +161,6 @@ impl Record {
     }
 
     /// Whether one of the `current` records of its kind has its key and its value.
-    #[doc(hidden)]
     pub fn is_among(&self, current: &[Self]) -> bool {
         current.iter().any(|other| other.key == self.key && other.value == self.value)
     }

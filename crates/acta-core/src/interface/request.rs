@@ -49,7 +49,6 @@ impl RequestKey {
     }
 
     /// The timed delivery keys of the request's jobs, in order. There are none unless a client has made its key.
-    #[doc(hidden)]
     pub fn timed_keys(&self) -> impl Iterator<Item = Label> {
         self.timed.iter().flat_map(|timed| (0..).map(|index| request_key(timed, index)))
     }
@@ -78,7 +77,6 @@ impl RequestKey {
     }
 
     /// Whether an earlier request with this key was accepted.
-    #[doc(hidden)]
     pub async fn was_accepted(&self, store: &(impl Store + ?Sized), queue: &Namespace) -> Result<bool> {
         Ok(self.first_timed(store, queue).await?.is_some()
             || !store.records(self.record.kind.clone(), Some(self.record.key.clone())).await?.is_empty())

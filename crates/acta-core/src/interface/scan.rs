@@ -168,13 +168,11 @@ impl JobQuery {
     }
 
     /// Whether the query asks for the rows of one import, or for those with one key.
-    #[doc(hidden)]
     pub fn names_rows(&self) -> bool {
         self.scan.import.is_some() || self.filter.key.is_some()
     }
 
     /// The import whose jobs are wanted, if no other condition than its queue narrows them.
-    #[doc(hidden)]
     pub fn whole_import(&self) -> Option<&str> {
         let JobFilter { status, lane, key, since, .. } = &self.filter;
         let is_whole = (status, lane, key, since, &self.name, self.until) == (&None, &None, &None, &None, &None, None)
@@ -184,7 +182,6 @@ impl JobQuery {
 
     /// Refuses a condition that is given but blank, as happens when a script's variable is empty. The action would
     /// otherwise change jobs that were not meant. [`JobQuery::check`] already refuses a blank status, name or group.
-    #[doc(hidden)]
     pub fn check_for_action(&self) -> Result<()> {
         if self.has_blank_search {
             return Err(Error::invalid("q", "", "(the search text) is blank, so no job was changed; give it a value"));
@@ -209,13 +206,11 @@ impl JobQuery {
     }
 
     /// Removes the search text from the query.
-    #[doc(hidden)]
     pub fn take_search(&mut self) -> Option<Search> {
         self.scan.text.take()
     }
 
     /// Splits the query into an indexed query and the conditions to check on its results.
-    #[doc(hidden)]
     pub fn split(mut self) -> (Self, Scan) {
         self.without_payloads = !self.needs_payloads();
         let created_until = self.scan.finished_until.map(|until| until.plus_ms(SKEW_MS));

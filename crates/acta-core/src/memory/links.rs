@@ -110,7 +110,6 @@ impl MemoryQueue {
     }
 
     /// Lets new jobs depend on a job that is not loaded.
-    #[doc(hidden)]
     pub fn assume_exists(&mut self, id: JobId) {
         let summary =
             Summary { row: 0, state: State::Ready, has_key: false, ended: None, failure: None, peer: Peer::default() };

@@ -3,8 +3,8 @@
 mod links;
 mod rows;
 
-pub use crate::interface::common::Common;
-pub use crate::interface::contents::{Contents, Foreign};
+use crate::interface::common::Common;
+use crate::interface::contents::Contents;
 pub(crate) use links::Edges;
 
 use std::collections::{BTreeMap, HashMap};
@@ -81,7 +81,6 @@ impl MemoryQueue {
     }
 
     /// The measures to add to the stored ones.
-    #[doc(hidden)]
     pub fn take_measures(&mut self) -> MeasuresByMinute {
         std::mem::take(&mut self.measures)
     }

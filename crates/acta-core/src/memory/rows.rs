@@ -38,7 +38,7 @@ impl Rows for MemoryQueue {
         Ok(held.map(|job| (job.identity.id.clone(), config.limit_key(&job.identity))).collect())
     }
 
-    fn parking(&mut self) -> Option<&mut dyn crate::rules::rows::Parking> {
+    fn parking(&mut self) -> Option<&mut dyn crate::rules::Parking> {
         None
     }
 

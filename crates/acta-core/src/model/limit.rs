@@ -5,9 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::model::meter::Throttle;
-pub use crate::model::quota::{Quota, Rate, Windows};
 use crate::model::{Identity, JobSpec, QueueConfig};
+use crate::model::{Quota, Rate, Windows};
 use crate::value::{Error, JobId, Json, Label, Name, Namespace, Result, Timestamp, check_size, pointer};
 
 /// The most queues that a limit can be shared with.

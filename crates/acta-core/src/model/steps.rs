@@ -35,7 +35,7 @@ pub enum StepName<'n> {
     Failed(&'n str),
     /// `<tries>:<id>`: when a call is tried again after this many failed tries.
     Retry(&'n str),
-    /// The handler has dropped the wait with this [key](crate::internal::WaitQuestion::key), as the loser of a race.
+    /// The handler has dropped the wait with this [key](crate::rules::waits::WaitQuestion::key), as the loser of a race.
     Dropped(&'n str),
     /// The handler has looked at the outcomes of this many children. A run that waits for children begins with 0,
     /// which tells it from a run of release 0.5.

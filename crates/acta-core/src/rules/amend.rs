@@ -35,7 +35,6 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Like [`Rules::amend`], but leaves out the remaining jobs once `has_time` returns false.
-    #[doc(hidden)]
     pub fn amend_while(
         &mut self,
         amendments: &Amendments,

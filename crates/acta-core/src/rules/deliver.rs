@@ -90,7 +90,6 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Takes the jobs of a request and adds them under its timed keys. It leaves them, and returns `None`, if the request
     /// needs a record instead.
-    #[doc(hidden)]
     pub fn add_timed(&mut self, key: &RequestKey, jobs: &mut Vec<JobSpec>) -> Result<Option<Vec<Delivered>>> {
         let Some(first) = key.timed_keys().next() else { return Ok(None) };
         match self.rows.key(&first)?.filter(|record| Delivered::of(record, self.now).is_some()) {

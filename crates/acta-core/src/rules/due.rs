@@ -44,7 +44,6 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Sets what the caller knows of outages, for the following operations.
-    #[doc(hidden)]
     pub fn with_contact(&mut self, contact: &crate::interface::Contact) -> &mut Self {
         self.contact.clone_from(contact);
         self

@@ -35,7 +35,6 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Like [`Rules::add`], and frees the jobs as it goes, so that a large batch and its results do not add up in memory.
-    #[doc(hidden)]
     pub fn add_owned(&mut self, jobs: Vec<JobSpec>) -> Result<Vec<Enqueued>> {
         if jobs.len() <= FREED_AT_ONCE {
             return self.add(&jobs);

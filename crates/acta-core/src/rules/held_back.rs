@@ -32,7 +32,7 @@ impl<R: Rows> Rules<'_, R> {
         Ok(held_back)
     }
 
-    /// See [`Amendment::ReleaseUnstarted`](crate::store::Amendment::ReleaseUnstarted).
+    /// See [`Amendment::ReleaseUnstarted`](crate::interface::Amendment::ReleaseUnstarted).
     pub(super) fn release_unstarted(&mut self, id: &JobId, claimant: &Claimant) -> Result<Operated> {
         let (row, mut job) = self.held(id, claimant)?;
         if let Some(claimed_at) = job.claimed_at {

@@ -311,7 +311,7 @@ impl<R: Rows> Rules<'_, R> {
         queues.into_iter().try_for_each(|queue| self.in_queue(queue, save))
     }
 
-    /// See [`Amendment::ForgetPartition`](crate::store::Amendment::ForgetPartition). Expired throttles go too.
+    /// See [`Amendment::ForgetPartition`](crate::interface::Amendment::ForgetPartition). Expired throttles go too.
     pub(super) fn forget_partition(&mut self, id: &JobId) -> Result<Operated> {
         let (row, job, _) = self.erasable(id)?;
         if let Some(load) = self.limit_load()?

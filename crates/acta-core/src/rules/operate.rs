@@ -41,7 +41,6 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Like [`Rules::operate`], but leaves out the remaining jobs once `has_time` returns false.
-    #[doc(hidden)]
     pub fn operate_while(
         &mut self,
         operation: &Operation,

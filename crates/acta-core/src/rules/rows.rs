@@ -273,7 +273,7 @@ pub trait Rows {
 ///
 /// A store that parks jobs repeats a claim that [was cut short](crate::Rules::is_cut_short), and commits each round, so
 /// other writers wait for one round at most. Its [`Rows::candidates`] may stop once the payloads reach
-/// [the budget](crate::policy::MAX_BYTES_PER_CALL).
+/// [the budget](crate::model::MAX_BYTES_PER_CALL).
 pub trait Parking {
     /// Parks jobs under their keys.
     fn park(&mut self, jobs: &[(u64, String)]) -> Result<()>;

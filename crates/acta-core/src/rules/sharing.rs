@@ -78,13 +78,11 @@ fn rest(end_of_offer_us: i64, taken_us: i64) -> Throttle {
 
 impl<R: Rows> Rules<'_, R> {
     /// The queues in which [`Rules::recover_leases`] must run before a claim, so that a dead worker's slots come back.
-    #[doc(hidden)]
     pub fn sharers(&mut self) -> Result<Vec<Namespace>> {
         Ok(self.policy()?.sharers().into_iter().cloned().collect())
     }
 
     /// Processes the due jobs, for the claim of another queue.
-    #[doc(hidden)]
     pub fn recover_leases(&mut self) -> Result<()> {
         self.move_due().map(drop)
     }
@@ -187,7 +185,6 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Moves the usage of limits that queues have joined or left to their owners, so that none of it is lost.
-    #[doc(hidden)]
     pub fn gather_usage(&mut self, regroupings: &[Regrouping]) -> Result<()> {
         let now_us = self.now.as_millis() * 1_000;
         for Regrouping { limit, owner, former } in regroupings {

@@ -18,7 +18,7 @@ impl<R: Rows> Rules<'_, R> {
         self.log_wait(row, &name, Some(&payload), times).map(|()| true)
     }
 
-    /// See [`Amendment::CollectSignal`](crate::store::Amendment::CollectSignal).
+    /// See [`Amendment::CollectSignal`](crate::interface::Amendment::CollectSignal).
     pub(super) fn collect_signal(
         &mut self,
         id: &JobId,

@@ -24,7 +24,6 @@ pub(super) const SECOND_MS: i64 = 1_000;
 impl Contact {
     /// How long to wait for workers to reach a server again. There may be none left, so a worker that could run the job
     /// does not wait long.
-    #[doc(hidden)]
     pub fn patience_ms(&self) -> i64 {
         if self.is_direct_worker { 300_000 } else { 86_400_000 }
     }
@@ -62,7 +61,7 @@ impl<R: Rows> Rules<'_, R> {
         self.rows.save(row, job).map(|()| true)
     }
 
-    /// See [`Amendment::HolderDied`](crate::store::Amendment::HolderDied).
+    /// See [`Amendment::HolderDied`](crate::interface::Amendment::HolderDied).
     pub(super) fn take_from_dead(&mut self, id: &JobId, dead: HolderId) -> Result<Operated> {
         let (row, mut job) = self.find(id)?;
         let changed = job.holder().is_some_and(|holder| holder.id == dead);

@@ -25,7 +25,6 @@ impl Lineage {
     }
 }
 
-#[doc(hidden)]
 impl<R: Rows> Rules<'_, R> {
     /// Checks the parent's claim and limits. For a repeat, the inner error is the saved result.
     pub fn begin_spawn(&mut self, spawn: &Spawn) -> Result<Result<Lineage, Spawned>> {

@@ -28,7 +28,6 @@ use crate::model::{
 use crate::rules::{Rows, Rules};
 use crate::value::{Clock, Error, JobId, Json, Label, Namespace, Random, Result};
 
-#[doc(hidden)]
 pub use files::{Doubtful, FileKeeper};
 pub use memory::{Memory, MemoryStore};
 pub use shared::{Access, Shared};
@@ -48,7 +47,6 @@ pub trait SnapshotBackend {
     /// Returns unchanged contents to the backend.
     fn put_back(&mut self, contents: Contents);
     /// A namespace without its jobs.
-    #[doc(hidden)]
     fn queue(&mut self, namespace: &Namespace) -> Result<Option<Queue>> {
         let Some(contents) = self.load(namespace)? else { return Ok(None) };
         let queue = contents.queue.clone();
@@ -64,7 +62,6 @@ pub trait SnapshotBackend {
     /// The ledger-wide data shared by all namespaces.
     fn common(&mut self) -> Result<Common>;
     /// [`SnapshotBackend::common`], without a copy if the backend has it in memory.
-    #[doc(hidden)]
     fn view_common(&mut self) -> Result<Cow<'_, Common>> {
         self.common().map(Cow::Owned)
     }

@@ -103,17 +103,16 @@ impl<'t> Fields<'t> {
 }
 
 /// Implements [`Wire`] for types whose serialisation is complete.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! wire_by_serde {
     ($($type:ty),+ $(,)?) => {$(
-        impl $crate::internal::wire::Wire for $type {
+        impl $crate::wire::Wire for $type {
             fn encode(&self, out: &mut String) {
-                $crate::internal::wire::encode_by_serde(self, out);
+                $crate::wire::encode_by_serde(self, out);
             }
 
             fn decode(text: &str) -> $crate::Result<Self> {
-                $crate::internal::wire::decode_by_serde(text)
+                $crate::wire::decode_by_serde(text)
             }
         }
     )+};
@@ -121,37 +120,35 @@ macro_rules! wire_by_serde {
 
 /// Implements [`Wire`] for structs, given as `Name { field, … }`. A field after a semicolon is not sent, and arrives as
 /// its default.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! wire_structs {
     ($($type:ident { $($field:ident),+ $(,)? $(; $($local:ident),+)? })+) => {$(
-        impl $crate::internal::wire::Wire for $type {
+        impl $crate::wire::Wire for $type {
             fn encode(&self, out: &mut String) {
-                $crate::internal::wire::Object::new(out)$(.field(stringify!($field), &self.$field))+.end();
+                $crate::wire::Object::new(out)$(.field(stringify!($field), &self.$field))+.end();
             }
 
             fn decode(text: &str) -> $crate::Result<Self> {
-                let fields = $crate::internal::wire::Fields::of(text)?;
+                let fields = $crate::wire::Fields::of(text)?;
                 Ok(Self { $($field: fields.get(stringify!($field))?,)+ $($($local: Default::default()),+)? })
             }
 
             fn dependencies(&self) -> usize {
-                0 $(+ $crate::internal::wire::Wire::dependencies(&self.$field))+
+                0 $(+ $crate::wire::Wire::dependencies(&self.$field))+
             }
         }
     )+};
 }
 
 /// Implements [`Wire`] for enums, given as `Name { Unit, Tuple(name, …), Struct { field, … } }`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! wire_enums {
     ($($type:ident { $($variant:ident $(($($part:ident),+))? $({ $($field:ident),* })?),+ $(,)? })+) => {$(
-        impl $crate::internal::wire::Wire for $type {
+        impl $crate::wire::Wire for $type {
             fn encode(&self, out: &mut String) {
                 match self {$(
                     Self::$variant $(($($part),+))? $({ $($field),* })? => {
-                        $crate::internal::wire::Object::variant(out, stringify!($variant))
+                        $crate::wire::Object::variant(out, stringify!($variant))
                             $($(.field(stringify!($part), $part))+)?
                             $($(.field(stringify!($field), $field))*)?
                             .end()
@@ -160,13 +157,13 @@ macro_rules! wire_enums {
             }
 
             fn decode(text: &str) -> $crate::Result<Self> {
-                let fields = $crate::internal::wire::Fields::of(text)?;
+                let fields = $crate::wire::Fields::of(text)?;
                 match fields.get::<String>("is")?.as_str() {
                     $(stringify!($variant) => Ok(Self::$variant
                         $(($(fields.get(stringify!($part))?),+))?
                         $({ $($field: fields.get(stringify!($field))?),* })?
                     ),)+
-                    other => Err($crate::internal::wire::malformed(format_args!("{other:.80} is unknown here"))),
+                    other => Err($crate::wire::malformed(format_args!("{other:.80} is unknown here"))),
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! The names of the import's options in messages.
 
 use acta::internal::{CHOOSE_STEPS, GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, TAKE_AS_WRITTEN};
-use acta_core::name::shell_quote;
+use acta_core::value::shell_quote;
 
 /// How the user gives options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

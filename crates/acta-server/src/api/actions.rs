@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use acta::internal::grants::{Right, Scope};
 use acta::ops::{Amendment, BulkOutcome, JobAction, Jobs, Match, Restart, RestartPlan, Selection, Target};
-use acta_core::store::{Action, Operated};
+use acta_core::interface::{Action, Operated};
 use acta_core::{Error, JobId, Label, Name, Timestamp};
 use acta_ops::filter::Filter;
 use acta_ops::items::When;
@@ -83,13 +83,13 @@ struct ActionRequest {
     /// `fromStep` with a new payload.
     keep_steps: Option<bool>,
     /// For `restart`: discard this step or wait, and everything saved after it. The second call of `pay` is `pay#2`.
-    #[serde(default, deserialize_with = "acta_core::internal::bounded::step_name")]
+    #[serde(default, deserialize_with = "acta_core::model::bounded::step_name")]
     #[schema(max_length = 256)]
     from_step: Option<String>,
     /// In bulk: at least one condition.
     filter: Option<Filter>,
     /// In bulk, instead of a filter: up to 1,000 jobs.
-    #[serde(default, deserialize_with = "acta_core::internal::bounded::optional_list::<MAX_IDS, _, _>")]
+    #[serde(default, deserialize_with = "acta_core::model::bounded::optional_list::<MAX_IDS, _, _>")]
     #[schema(max_items = 1_000)]
     ids: Option<Vec<JobId>>,
     /// The earlier name of `filter.group`.

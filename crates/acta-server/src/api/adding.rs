@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use acta_core::internal::bounded;
+use acta_core::model::bounded;
 use serde_json::value::RawValue;
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use acta::internal::grants::{Right, Scope};
 use acta::internal::sha256;
 use acta::ops::{self, AddOutcome, AddPreview, AddRequest, ImportMapping, Restart};
 use acta_core::Namespace;
-use acta_core::policy::MAX_ENQUEUED;
+use acta_core::model::MAX_ENQUEUED;
 use acta_ops::import::{self, Format, Imported, Options, Outline, Syntax};
 use acta_ops::items::{NewItem, Preview};
 use axum::Json;

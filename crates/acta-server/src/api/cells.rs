@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use acta::ops::JobView;
-use acta_core::internal::{bounded, check_length};
+use acta_core::model::bounded;
+use acta_core::value::check_length;
 use acta_ops::import::RowEditor;
 use serde::Deserializer;
 use serde::de::Error as _;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acta::ops::{Alert, Failures, QueueSummary, Trend};
 use acta_core::Namespace;
-use acta_core::policy::MINUTES_KEPT;
+use acta_core::model::MINUTES_KEPT;
 use axum::Json;
 use axum::extract::State;
 use serde::Deserialize;

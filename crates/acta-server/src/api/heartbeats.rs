@@ -3,9 +3,7 @@
 use std::collections::HashSet;
 
 use acta::ops::Renewal;
-use acta_core::internal::HolderId;
-use acta_core::policy::MAX_PER_CALL;
-use acta_core::stats::{Presence, WorkerInfo};
+use acta_core::model::{HolderId, MAX_PER_CALL, Presence, WorkerInfo};
 use acta_core::{JobId, Label, Name, Span};
 use axum::Json;
 use axum::extract::State;
@@ -66,7 +64,7 @@ async fn stopping(State(app): AppState, caller: Caller, headers: HeaderMap) -> R
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct DeathsRequest {
     /// The `Acta-Worker` of each. Its process must have ended; a silence or a closed connection does not prove that.
-    #[serde(deserialize_with = "acta_core::internal::bounded::list::<1_000, _, _>")]
+    #[serde(deserialize_with = "acta_core::model::bounded::list::<1_000, _, _>")]
     #[schema(value_type = Vec<WorkerId>, max_items = 1_000)]
     workers: Vec<HolderId>,
 }
@@ -96,7 +94,7 @@ async fn deaths(State(app): AppState, caller: Caller, Body(request): Body<Deaths
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct HeartbeatRequest {
     robot: Label,
-    #[serde(default, deserialize_with = "acta_core::internal::bounded::list::<MAX_PER_CALL, _, _>")]
+    #[serde(default, deserialize_with = "acta_core::model::bounded::list::<MAX_PER_CALL, _, _>")]
     #[schema(max_items = 10_000)]
     items: Vec<Lease>,
     /// From now. A heartbeat never shortens a lease.

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use acta::internal::grants::{Right, Scope};
 use acta::ops::{Diagnosis, HistoryEntry, JobView, ScanProgress};
-use acta_core::internal::life::{LifeParts, StepTimes, TimedStep};
-use acta_core::internal::{KnownWait, Replay};
+use acta_core::interface::{LifeParts, TimedStep};
+use acta_core::model::StepTimes;
+use acta_core::rules::journal::Replay;
+use acta_core::rules::waits::KnownWait;
 use acta_core::{Item, JobId, Name, Namespace, Span};
 use acta_ops::filter::Filter;
 use acta_ops::import::Format;
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 use axum::Json;
 use axum::extract::State;
 use axum::http::header;

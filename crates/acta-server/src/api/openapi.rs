@@ -68,7 +68,7 @@ fn complete_limits(schemas: &mut Value) {
     schemas["Names"]["maxItems"] = super::robots::MAX_NAMES.into();
     for owner in ["NewItem", "ScheduleRequest"] {
         let metadata = &mut schemas[owner]["properties"]["metadata"];
-        metadata["maxProperties"] = acta_core::internal::MAX_METADATA.into();
+        metadata["maxProperties"] = acta_core::model::MAX_METADATA.into();
         metadata["propertyNames"]["maxLength"] = 4_096.into();
         metadata["additionalProperties"]["maxLength"] = 4_096.into();
     }

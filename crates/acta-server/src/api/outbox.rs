@@ -80,7 +80,7 @@ async fn quarantine(
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct RowIds {
-    #[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_ROWS, _, _>")]
+    #[serde(deserialize_with = "acta_core::model::bounded::list::<MAX_ROWS, _, _>")]
     #[schema(max_items = 100)]
     ids: Vec<i64>,
     #[schema(max_length = 4_096)]

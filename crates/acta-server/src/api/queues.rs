@@ -5,7 +5,7 @@ use std::time::Duration;
 use acta::QueueConfig;
 use acta::ops::{LanePage, QueueSummary, SummaryOptions};
 use acta_core::Label;
-use acta_core::store::Operated;
+use acta_core::interface::Operated;
 use acta_ops::items;
 use axum::Json;
 use axum::extract::State;

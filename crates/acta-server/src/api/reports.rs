@@ -1,8 +1,8 @@
 //! What robots report about a job that they hold.
 
-use acta_core::internal::life::Period;
-use acta_core::internal::{WaitAnswer, WaitQuestion};
-use acta_core::store::{JobUpdate, Reported};
+use acta_core::interface::{JobUpdate, Reported};
+use acta_core::model::Period;
+use acta_core::rules::waits::{WaitAnswer, WaitQuestion};
 use acta_core::{Label, Name, Span, Timestamp};
 use axum::Json;
 use axum::extract::State;

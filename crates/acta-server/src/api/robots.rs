@@ -5,10 +5,9 @@ use std::sync::Arc;
 use acta::internal::grants::Right;
 use acta::internal::{Obstacle, Verdict};
 use acta::ops::{self, Claims, JobView};
-use acta_core::history::EndReason;
-use acta_core::internal::{HolderId, Interruption, Plan};
-use acta_core::policy::MAX_PER_CALL;
-use acta_core::store::{Beat, ClaimOutcome, Settlement};
+use acta_core::interface::{Beat, ClaimOutcome, Interruption, Settlement};
+use acta_core::model::{EndReason, HolderId, MAX_PER_CALL};
+use acta_core::rules::plan::Plan;
 use acta_core::{Error, JobId, Label, Name, Namespace, Span, Timestamp};
 use acta_ops::settlement::SettlementInput;
 use axum::Json;
@@ -163,7 +162,7 @@ struct ClaimedItem {
 
 #[derive(Deserialize, ToSchema)]
 pub(super) struct Names(
-    #[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_NAMES, _, _>")] pub(super) Vec<Name>,
+    #[serde(deserialize_with = "acta_core::model::bounded::list::<MAX_NAMES, _, _>")] pub(super) Vec<Name>,
 );
 
 /// The headers of a claim. An older server ignores an unknown header, but would refuse an unknown field.
@@ -269,7 +268,7 @@ fn in_headers(Verdict { reason, next_at, limits, suspensions, other_queues, .. }
 struct QueuesClaimRequest {
     robot: Label,
     /// Tried in order.
-    #[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_QUEUES, _, _>")]
+    #[serde(deserialize_with = "acta_core::model::bounded::list::<MAX_QUEUES, _, _>")]
     #[schema(min_items = 1, max_items = 100)]
     queues: Vec<QueueClaim>,
     lease: Option<Span>,
@@ -352,7 +351,7 @@ async fn on_failure(
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct SettleRequest {
     robot: Label,
-    #[serde(deserialize_with = "acta_core::internal::bounded::list::<MAX_PER_CALL, _, _>")]
+    #[serde(deserialize_with = "acta_core::model::bounded::list::<MAX_PER_CALL, _, _>")]
     #[schema(max_items = 10_000)]
     settlements: Vec<SettlementInput>,
     #[schema(value_type = Option<NextClaim>)]

@@ -2,8 +2,8 @@
 
 use acta::internal::grants::{Right, Scope};
 use acta::ops::{ChildCounts, Graph, JobResult, JobView, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
-use acta_core::store::JobBatch;
-use acta_core::workflow::MAX_SPAWNED;
+use acta_core::interface::JobBatch;
+use acta_core::model::MAX_SPAWNED;
 use acta_core::{Label, Namespace};
 use acta_ops::items::NewItem;
 use axum::Json;

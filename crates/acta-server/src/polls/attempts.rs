@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::ops::{ClaimRequest, Claims};
-use acta_core::internal::NextOutlook;
-use acta_core::store::{ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Outcome, Outlook, SettleAnswer, Settlement};
+use acta_core::interface::{
+    ClaimOutcome, Claimant, EmptyClaim, EmptyReason, NextOutlook, Outcome, Outlook, SettleAnswer, Settlement,
+};
 use acta_core::{Job, Namespace, Result, Span};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 

@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use acta::ops::{ClaimRequest, JobView};
-use acta_core::internal::HolderId;
-use acta_core::store::{ClaimOutcome, EmptyClaim, Outlook, Settlement};
+use acta_core::interface::{ClaimOutcome, EmptyClaim, Outlook, Settlement};
+use acta_core::model::HolderId;
 use acta_core::{Label, Name, Namespace, Span};
 use tokio::sync::{RwLock, RwLockWriteGuard};
 use tokio::time::{Instant, sleep};

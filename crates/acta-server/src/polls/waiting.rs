@@ -12,7 +12,7 @@ use std::sync::{LazyLock, Mutex, Weak};
 use std::time::Duration;
 
 use acta::ops::{ClaimRequest, Claims};
-use acta_core::store::{EmptyReason, Outlook};
+use acta_core::interface::{EmptyReason, Outlook};
 use acta_core::{Label, Result};
 use futures_util::future::{select_all, try_join_all};
 use tokio::sync::Notify;

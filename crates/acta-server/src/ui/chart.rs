@@ -1,8 +1,7 @@
 //! Throughput, failures, backlog and times from the ledger's per-minute counters.
 
 use acta::ops::{Measures, Trend};
-use acta_core::policy::MINUTES_KEPT;
-use acta_core::stats::Flow;
+use acta_core::model::{Flow, MINUTES_KEPT};
 use serde::Deserialize;
 
 use super::format::{CountExt, MillisExt};

@@ -1,7 +1,7 @@
 //! Failed and retrying jobs, grouped by cause.
 
 use acta::ops::{FailureExample, FailureGroup, Failures, QueueSummary};
-use acta_core::job::FailureKind;
+use acta_core::model::FailureKind;
 use acta_core::{Namespace, Timestamp};
 use acta_ops::filter::Filter;
 use askama::Template;

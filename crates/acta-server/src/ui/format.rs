@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 pub(super) use acta::internal::text::{CountExt, MillisExt, TextExt, TimeExt};
-use acta_core::internal::envelope::Envelope;
-use acta_core::internal::waits::takes_any;
+use acta_core::model::waits::takes_any;
+use acta_core::value::envelope::Envelope;
 use acta_core::{Family, Job, JobId, Json, Label, Namespace, State, Timestamp};
 use askama::filters::{Html, Safe, escape};
 

@@ -6,11 +6,11 @@ use std::ops::Range;
 use acta::internal::phases::phases;
 use acta::internal::timeline::Timeline;
 use acta::ops::{Amendment, Attachment, Cause, CauseCode, Import, JobAction, JobView, Restart, SummaryOptions};
-use acta_core::internal::life::LifeParts;
-use acta_core::internal::steps::{CallId, StepName};
-use acta_core::internal::{Cut, has_history, step_titles, waits};
-use acta_core::store::{Action, Found};
-use acta_core::workflow::{DEPENDENCY_FAILED, PARENT_CANCELLED};
+use acta_core::interface::{Action, Found, LifeParts};
+use acta_core::model::steps::{CallId, StepName};
+use acta_core::model::{DEPENDENCY_FAILED, PARENT_CANCELLED, waits};
+use acta_core::rules::journal;
+use acta_core::rules::journal::{Cut, has_history};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
 use acta_ops::import::{RowEditor, ShownCell};
 use askama::Template;
@@ -135,7 +135,7 @@ impl JobPage {
 
     /// The latest of the steps and waits from which the job can run again.
     fn step_titles(&self) -> Vec<String> {
-        let mut titles = step_titles(&self.steps);
+        let mut titles = journal::titles(&self.steps);
         titles.split_off(titles.len().saturating_sub(MAX_STEPS))
     }
 
@@ -165,7 +165,7 @@ impl JobPage {
 
     /// A digest of a card's value. The page replaces the card only when this changes.
     fn version_of(value: &Json) -> i64 {
-        acta_core::rules::digest(value)
+        acta_core::value::digest(value)
     }
 
     /// `orchestrator run` wraps its input, and robots unwrap it only under the run's deduplication key. A copy has no

@@ -1,7 +1,7 @@
 //! The job list and the search box.
 
 use acta::ops::{JobView, QueueSummary, ScanProgress};
-use acta_core::store::{Action, JobFilter};
+use acta_core::interface::{Action, JobFilter};
 use acta_core::{Error, Namespace, State as LifecycleState, Timestamp};
 use acta_ops::filter::{Filter, payload_cell};
 use askama::Template;

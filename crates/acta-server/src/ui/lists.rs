@@ -6,7 +6,7 @@ use acta::internal::{HeldJobs, shares_name};
 use acta::ops::{AuditPage, QueueSummary};
 use acta::outbox::QuarantineFilter;
 use acta_core::Timestamp;
-use acta_core::internal::{is_named, robot_of};
+use acta_core::model::{is_named, robot_of};
 use acta_ops::outbox::{OutboxStatus, QuarantinedRow};
 use acta_ops::schedules::ScheduleView;
 use askama::Template;

@@ -3,8 +3,7 @@
 use acta::internal::drains::{self, Drain, DrainState};
 use acta::internal::grants::Right;
 use acta::ops::{Alert, Import, ImportMapping, LanePage, LimitView, QueueSummary, SummaryOptions};
-use acta_core::internal::failure_queue;
-use acta_core::policy::{MAX_LOST_LEASES, RETENTION, TOMBSTONE, WORKER_LOST};
+use acta_core::model::{MAX_LOST_LEASES, RETENTION, TOMBSTONE, WORKER_LOST, failure_queue};
 use acta_core::{Backoff, Label, Name, Namespace, OnLaneFailure, QueueConfig, Span, Timestamp};
 use askama::Template;
 use axum::extract::State;

@@ -6,12 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use acta_core::internal::unknown::Unknown;
-use acta_core::memory::{Common, Contents};
+use acta_core::interface::{Common, Contents, Finding};
+use acta_core::model::unknown::Unknown;
+use acta_core::model::{MeasuresByMinute, Vitals};
 use acta_core::snapshot::SnapshotBackend;
-use acta_core::stats::Vitals;
-use acta_core::store::Finding;
-use acta_core::trend::MeasuresByMinute;
 use acta_core::{Clock, Error, Family, Format, JobId, Name, Namespace, Result, Timestamp};
 
 use super::backup;

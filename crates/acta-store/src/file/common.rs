@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::unknown::Unknown;
-use acta_core::limit::Throttle;
-use acta_core::memory::Common;
-use acta_core::store::{Openness, Record};
+use acta_core::interface::{Common, Openness, Record};
+use acta_core::model::Throttle;
+use acta_core::model::unknown::Unknown;
 use acta_core::{Definition, Format, Name, Namespace, QueueConfig};
 use serde::{Deserialize, Serialize};
 

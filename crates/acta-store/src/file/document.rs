@@ -3,10 +3,9 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use acta_core::internal::life::{ENTRY_TIMES, STEP_TIMES, holds_times};
-use acta_core::internal::unknown::{Step, Unknown};
-use acta_core::memory::{Common, Contents};
-use acta_core::rows::{KeyRecord, Lane, Queue};
+use acta_core::interface::{Common, Contents, ENTRY_TIMES, STEP_TIMES, holds_times};
+use acta_core::model::unknown::{Step, Unknown};
+use acta_core::model::{KeyRecord, Lane, Queue};
 use acta_core::{Item, Job, JobId, Label, Namespace, QueueSettings, State, Timestamp};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};

@@ -2,10 +2,9 @@
 
 use std::collections::HashMap;
 
-use acta_core::history::Entry;
-use acta_core::internal::is_known_event;
-use acta_core::internal::unknown::{Path, Step};
-use acta_core::memory::Contents;
+use acta_core::interface::Contents;
+use acta_core::model::unknown::{Path, Step};
+use acta_core::model::{Entry, is_known_event};
 use acta_core::{JobId, Json};
 use serde::Serialize;
 use serde_json::value::RawValue;

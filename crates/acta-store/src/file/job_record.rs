@@ -1,8 +1,6 @@
 //! Converts between a job and its stored form, a public item plus metadata.
 
-use acta_core::job::{Exception, FailureKind, KeyHold, Settled};
-use acta_core::policy::{DEFAULT_PRIORITY, MAX_PRIORITY};
-use acta_core::rows::Queue;
+use acta_core::model::{DEFAULT_PRIORITY, Exception, FailureKind, KeyHold, MAX_PRIORITY, Queue, Settled};
 use acta_core::{Detail, Family, Identity, Job, JobId, JobState, Json, Name, Span, State, Timestamp};
 use serde::Deserialize;
 
@@ -60,7 +58,7 @@ pub(super) fn read(
         lease: lease(text, fields)?,
         traceparent: fields.read(text, "traceparent")?,
         backoff: aside.backoff,
-        attributes: acta_core::internal::share_attributes(&aside.attributes),
+        attributes: acta_core::model::share_attributes(&aside.attributes),
     };
     let (state, is_business) = state(family, text, fields)?;
     let wait: Option<Wait> = fields.read(text, "wait")?;

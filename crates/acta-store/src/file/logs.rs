@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use acta_core::internal::log;
+use acta_core::model::log;
 use acta_core::{JobId, Result};
 
 use super::disk::{self, unavailable};

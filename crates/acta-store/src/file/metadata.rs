@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use acta_core::job::{KeyHold, Settled};
+use acta_core::model::{KeyHold, Settled};
 use acta_core::{Attributes, Backoff, Json, Name, Span, State, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -23,9 +23,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
-use acta_core::random::Random;
+use acta_core::interface::{QueueFilter, Record, RecordKind};
 use acta_core::snapshot::{Access, Shared, SnapshotBackend as _, SnapshotStore};
-use acta_core::store::{QueueFilter, Record, RecordKind};
+use acta_core::value::Random;
 use acta_core::{Changes, Clock, Error, Format, Namespace, Process, Result, Store as _, SystemClock};
 use tokio::sync::oneshot;
 

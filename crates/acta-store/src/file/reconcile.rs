@@ -2,12 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use acta_core::job::LaneNumber;
-use acta_core::memory::{Common, Contents};
-use acta_core::policy::TOMBSTONE;
-use acta_core::relay::is_delivery_key;
-use acta_core::rows::{KeyRecord, Lane};
-use acta_core::rules::digest;
+use acta_core::interface::{Common, Contents};
+use acta_core::loops::relay::is_delivery_key;
+use acta_core::model::{KeyRecord, Lane, LaneNumber, TOMBSTONE};
+use acta_core::value::digest;
 use acta_core::{Job, JobId, JobState, Label, Namespace, State, Timestamp};
 
 use super::metadata::JobMetadata;

@@ -7,9 +7,7 @@
 use std::collections::BTreeMap;
 
 use acta_core::Timestamp;
-use acta_core::internal::unknown;
-use acta_core::stats::{Flow, Registered, Vitals};
-use acta_core::trend::{Measures, MeasuresByMinute};
+use acta_core::model::{Flow, Measures, MeasuresByMinute, Registered, Vitals, unknown};
 use serde::{Deserialize, Serialize};
 
 const MINUTE_MS: i64 = 60_000;

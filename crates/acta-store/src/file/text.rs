@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::fmt;
 
 use acta_core::Json;
-use acta_core::internal::unknown::{self, Path, Step, Unknown};
+use acta_core::model::unknown;
+use acta_core::model::unknown::{Path, Step, Unknown};
 use serde::de::{DeserializeOwned, MapAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 #[cfg(feature = "sqlite")]
-use acta_core::relay::MAX_LEASE;
-use acta_core::relay::{MAX_TAKEN, OutboxStats, RelayLease, Row, Source};
+use acta_core::loops::relay::MAX_LEASE;
+use acta_core::loops::relay::{MAX_TAKEN, OutboxStats, RelayLease, Row, Source};
 use acta_core::{Error, Namespace, Result, Timestamp};
 
 #[cfg(feature = "mysql")]

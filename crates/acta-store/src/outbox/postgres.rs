@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use acta_core::relay::{
+use acta_core::loops::relay::{
     DiscardAudit, Discarded, MAX_LEASE, OutboxStats, PollResult, QuarantineFilter, Quarantined, Reason, RelayLease,
     Requeue, Row, Source,
 };

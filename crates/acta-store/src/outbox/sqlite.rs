@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use acta_core::relay::{
+use acta_core::loops::relay::{
     DiscardAudit, Discarded, MAX_LEASE, OutboxStats, PollResult, QuarantineFilter, Quarantined, Reason, RelayLease,
     Requeue, Row, Source,
 };

@@ -4,7 +4,7 @@
 
 use std::future::Future;
 
-use acta_core::relay::Staged;
+use acta_core::loops::relay::Staged;
 use acta_core::{Error, Result};
 
 use super::{Dialect, TableName};
@@ -20,7 +20,6 @@ pub trait Sealed {}
 /// dereferences to one of these, such as an sqlx or deadpool transaction, as `&mut *transaction`.
 pub trait Stager: Sealed + Send {
     /// Inserts the rows in order.
-    #[doc(hidden)]
     fn stage(&mut self, table: &TableName, rows: &[Staged]) -> impl Future<Output = Result<()>> + Send;
 }
 

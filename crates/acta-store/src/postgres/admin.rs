@@ -3,13 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use acta_core::QueueConfig;
-use acta_core::Rules;
-use acta_core::internal::sharing::{self, Change, Plan};
-use acta_core::internal::{join_config, split_config, unknown};
-use acta_core::rows::Queue;
-use acta_core::store::{Action, Amendment, Hold, Operated};
-use acta_core::{Clock, Definition, Error, Format, Namespace, Result, SystemClock};
+use acta_core::interface::{Action, Amendment, Hold, Operated};
+use acta_core::model::sharing::{Change, Plan};
+use acta_core::model::{Queue, join_config, sharing, split_config, unknown};
+use acta_core::{Clock, Definition, Error, Format, Namespace, QueueConfig, Result, Rules, SystemClock};
 
 use super::PostgresStore;
 use super::codec::{self, get};

@@ -1,7 +1,8 @@
 //! Uploads and attachments.
 
-use acta_core::rules::files::{self, FileContext, FileRows, Owner, StoredFile};
-use acta_core::store::{FileWrite, Found};
+use acta_core::interface::{FileWrite, Found};
+use acta_core::rules::files;
+use acta_core::rules::files::{FileContext, FileRows, Owner, StoredFile};
 use acta_core::{Attachment, AttachmentId, Clock, Error, JobId, Namespace, Result, Timestamp};
 use tokio_postgres::Row;
 

@@ -1,6 +1,7 @@
 //! Enqueues jobs, saves steps and completes jobs in the caller's transaction by calling the SQL functions on the caller's connection.
 
-use acta_core::store::{Claimant, Enqueued, JobBatch, JobSpec, Outcome, Settlement};
+use acta_core::interface::{Claimant, Enqueued, JobBatch, Outcome, Settlement};
+use acta_core::model::JobSpec;
 use acta_core::{
     Attributes, Backoff, Error, Family, JobId, Json, Label, Name, Namespace, Result, Span, State, Timestamp,
     Traceparent,
@@ -10,7 +11,7 @@ use serde::Serialize;
 use super::claimants::refusal;
 use super::session::statement;
 use crate::Opened;
-use crate::internal::{CallerStep, StepAction};
+use crate::{CallerStep, StepAction};
 
 /// The enqueue statement. Its text parameters are the namespace and the jobs as JSON. [`read`] decodes its rows.
 pub(super) const STATEMENT: &str = statement!("enqueue_many");

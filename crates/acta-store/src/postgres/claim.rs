@@ -3,8 +3,9 @@
 //! A claim skips the rows that other running transactions have taken (`_rivals` in `candidates.sql`). `SKIP LOCKED`
 //! alone would lock such a row once the other claim commits, and so delay its settle.
 
-use acta_core::internal::{cut_short, receipt};
-use acta_core::store::{Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, SettleAnswer, Store as _, Wave};
+use acta_core::interface::{
+    Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, SettleAnswer, Store as _, Wave, cut_short, receipt,
+};
 use acta_core::{Clock, Error, Name, Result, Span, State};
 use tokio_postgres::Row;
 

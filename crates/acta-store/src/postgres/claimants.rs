@@ -1,7 +1,7 @@
 //! The parameters of heartbeats, and the errors for refused claimants.
 
+use acta_core::interface::Claimant;
 use acta_core::rules::Refusal;
-use acta_core::store::Claimant;
 use acta_core::{Error, JobId, Label, Namespace};
 
 use super::codec;

@@ -2,10 +2,8 @@
 
 use std::cmp::Reverse;
 
-use acta_core::history::Entry;
-use acta_core::internal::life::{EntryTimes, StepTimes, TimedStep};
-use acta_core::job::{KeyHold, LaneNumber, Settled, Tally};
-use acta_core::rows::{KeyRecord, Lane};
+use acta_core::interface::TimedStep;
+use acta_core::model::{Entry, EntryTimes, KeyHold, KeyRecord, Lane, LaneNumber, Settled, StepTimes, Tally};
 use acta_core::{
     Detail, Error, Identity, Job, JobId, JobState, Json, Label, Name, Result, Span, State, Timestamp, Traceparent,
 };
@@ -92,7 +90,7 @@ pub(super) fn packed(settled: Settled) -> i64 {
 }
 
 /// The start and the end of each period, and the patience, as `acta._seconds_left` takes them.
-pub(super) fn contact(contact: &acta_core::store::Contact) -> Vec<Option<i64>> {
+pub(super) fn contact(contact: &acta_core::interface::Contact) -> Vec<Option<i64>> {
     let periods = [&contact.direct, &contact.served].into_iter().map(Option::as_ref);
     let ends = periods.flat_map(|period| [period.map(|period| period.start), period.map(|period| period.end)]);
     ends.map(|end| end.map(acta_core::Timestamp::as_millis)).chain([Some(contact.patience_ms())]).collect()
@@ -175,7 +173,7 @@ pub(super) fn identity(row: &Row, from: usize) -> Result<Identity> {
         backoff: backoff.and_then(|text| serde_json::from_str(text).ok()),
         lease: span(row, at(8))?,
         traceparent: get::<Option<&str>>(row, at(9))?.map(Traceparent::trusted),
-        attributes: acta_core::internal::decode_attributes(get(row, at(10))?),
+        attributes: acta_core::model::decode_attributes(get(row, at(10))?),
     })
 }
 
@@ -245,7 +243,7 @@ pub(super) fn entry(row: &Row) -> Result<Entry> {
 
 /// Decodes a history entry. Returns `None` for a kind of event that only a later release knows.
 pub(super) fn known_entry(row: &Row) -> Result<Option<Entry>> {
-    acta_core::internal::is_known_event(get(row, 2)?).then(|| entry(row)).transpose()
+    acta_core::model::is_known_event(get(row, 2)?).then(|| entry(row)).transpose()
 }
 
 /// Decodes the two columns that follow those of a history entry.

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use acta_core::internal::{delivery_record, is_request_key};
-use acta_core::rows::KeyRecord;
-use acta_core::rules::digest;
-use acta_core::store::{Dedup, Delivered, Enqueued, JobBatch, JobSpec};
+use acta_core::interface::{Delivered, Enqueued, JobBatch};
+use acta_core::model::{Dedup, JobSpec, KeyRecord, is_request_key};
+use acta_core::rules::deliver::delivery_record;
+use acta_core::value::digest;
 use acta_core::{Error, Label, Namespace, Result, Timestamp};
 
 use super::connection::capacity::Call;
@@ -28,7 +28,7 @@ pub(super) struct Request {
 
 impl PostgresStore {
     pub(super) async fn deliver_all(&self, deliver: Request) -> Result<Vec<Delivered>> {
-        acta_core::internal::check_deliveries(deliver.jobs.len() + deliver.closed.len())?;
+        acta_core::interface::check_deliveries(deliver.jobs.len() + deliver.closed.len())?;
         let most = deliver.jobs.len();
         let mut randoms = self.randoms().await;
         let stems = self.stems(&mut randoms, &deliver.namespace, most);

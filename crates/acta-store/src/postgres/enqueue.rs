@@ -2,8 +2,9 @@
 
 use std::borrow::Borrow;
 
-use acta_core::internal::shrinking;
-use acta_core::store::{Delivered, Enqueued, JobBatch, JobSpec, Record, RequestKey};
+use acta_core::interface::{Delivered, Enqueued, JobBatch, Record, RequestKey};
+use acta_core::model::JobSpec;
+use acta_core::rules::enqueue::shrinking;
 use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span, Traceparent};
 use tokio_postgres::Row;
 
@@ -59,7 +60,7 @@ fn push(jobs: &mut Composites, job: &JobSpec) -> Result<()> {
         job.retryable => BOOL,
         job.backoff.as_ref().and_then(|backoff| written(backoff).ok()) => TEXT,
         job.traceparent.as_ref().map(Traceparent::as_str) => TEXT,
-        acta_core::internal::encode_attributes(&job.attributes).map(Jsonb) => JSONB,
+        acta_core::model::encode_attributes(&job.attributes).map(Jsonb) => JSONB,
     ])
 }
 

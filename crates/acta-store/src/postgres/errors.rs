@@ -1,7 +1,7 @@
 //! Translates PostgreSQL errors into ledger errors.
 
-use acta_core::policy::{check_budget, check_lease, check_priority};
-use acta_core::store::Openness;
+use acta_core::interface::Openness;
+use acta_core::model::{check_budget, check_lease, check_priority};
 use acta_core::{Error, Family, Span};
 use serde::Deserialize;
 use tokio_postgres::error::{DbError, SqlState};
@@ -155,7 +155,7 @@ fn refused(place: String, family: Option<Family>, refusal: &Refused, message: &s
             _ => Error::Busy { place, why: message.into() },
         },
         "format" => return Error::not_admitted(place, refusal.given.parse().unwrap_or(u32::MAX)),
-        "cancelled" => Error::coded_conflict(crate::internal::CANCELLED, message),
+        "cancelled" => Error::coded_conflict(crate::CANCELLED, message),
         "reused" => Error::conflict(message),
         "link" => {
             let what = LINK_FIELDS.into_iter().find(|field| *field == refusal.what);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use acta_core::Result;
-use acta_core::store::Finding;
+use acta_core::interface::Finding;
 
 use super::PostgresStore;
 use super::codec::{self, get};

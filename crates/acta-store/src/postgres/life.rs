@@ -1,6 +1,6 @@
 //! Reads a job's history and steps.
 
-use acta_core::internal::life::{FoundStep, Life, LifeParts, MAX_PAUSES, StepQuery, TransactionStatus};
+use acta_core::interface::{FoundStep, Life, LifeParts, MAX_PAUSES, StepQuery, TransactionStatus};
 use acta_core::{JobId, Result};
 use tokio_postgres::Row;
 

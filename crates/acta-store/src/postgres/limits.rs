@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::MAX_DEMAND;
-use acta_core::limit::Throttle;
+use acta_core::model::Throttle;
+use acta_core::rules::demand::MAX_DEMAND;
 use acta_core::{Clock, JobId, JobState, ManualClock, Name, Namespace, QueueConfig, Result, Timestamp};
 use tokio_postgres::Row;
 

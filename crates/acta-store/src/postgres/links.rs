@@ -2,8 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use acta_core::internal::links::{EndedWaiter, Links, MAX_LISTED_DEPENDENTS, OpenFailure, Peer};
-use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
+use acta_core::interface::{Link, LinkPage, LinkQuery, Relation, Spawn, Spawned};
+use acta_core::model::{ChildCounts, LinkStatus};
+use acta_core::rules::links::{EndedWaiter, Links, MAX_LISTED_DEPENDENTS, OpenFailure, Peer};
 use acta_core::{Error, JobId, Json, Label, Namespace, Result};
 use tokio_postgres::Row;
 

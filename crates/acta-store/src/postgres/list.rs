@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::store::{Found, Sieve};
+use acta_core::interface::{Found, Sieve};
+use acta_core::model::MAX_BYTES_PER_CALL;
 use acta_core::{Job, Namespace, Result};
 
 use super::codec::{self, NAMESPACE, get};

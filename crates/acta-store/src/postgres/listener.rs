@@ -12,7 +12,7 @@ use tokio_postgres::{AsyncMessage, Client, Notification};
 
 use super::connection::Connections;
 use super::notify::Notifier;
-use crate::internal::health::Health;
+use crate::health::Health;
 use crate::random::system_random;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use acta_core::internal::if_found;
+use acta_core::value::if_found;
 use acta_core::{Error, Result};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;

@@ -1,6 +1,6 @@
 //! Job logs.
 
-use acta_core::internal::log;
+use acta_core::model::log;
 use acta_core::{Error, JobId, Namespace, Result};
 
 use super::codec::{self, get};

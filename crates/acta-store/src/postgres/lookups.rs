@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use acta_core::internal::{join_config, sharing};
+use acta_core::model::{join_config, sharing};
 use acta_core::{Namespace, QueueConfig, QueueSettings, Result, Span};
 use tokio_postgres::Row;
 
@@ -10,7 +10,7 @@ use super::codec::get;
 use super::connection::capacity::Call;
 use super::session::{params, statement};
 use super::{PostgresStore, admin};
-use crate::internal::batcher::{Batcher, share_out};
+use crate::batcher::{Batcher, share_out};
 
 /// The keys of the waiting calls, by their statement and its scope.
 pub(super) type Lookups = Batcher<(&'static str, String), Vec<String>, Vec<Row>>;

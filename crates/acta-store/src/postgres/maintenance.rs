@@ -1,7 +1,7 @@
 //! Recovery, pruning, counters and watermarks.
 
-use acta_core::internal::STALE_STATS_MS;
-use acta_core::store::Contact;
+use acta_core::interface::Contact;
+use acta_core::model::STALE_STATS_MS;
 use acta_core::{Error, JobId, Namespace, Result};
 
 use super::PostgresStore;

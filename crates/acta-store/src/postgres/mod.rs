@@ -52,12 +52,12 @@ pub(crate) mod client {
 
 use std::sync::{Arc, PoisonError};
 
-use acta_core::random::Random;
-use acta_core::store::Outlook;
+use acta_core::interface::Outlook;
+use acta_core::value::Random;
 use acta_core::{Clock, Error, JobId, Namespace, Result, Seeded, SystemClock};
 use tokio::sync::Mutex;
 
-use crate::internal::batcher::Batcher;
+use crate::batcher::Batcher;
 use crate::log_files::LogFiles;
 use crate::migration::{MigrateOptions, Migration, Pending};
 use crate::random::system_random;
@@ -103,7 +103,7 @@ pub struct PostgresStore {
     randoms: Option<Mutex<RandomBuffer>>,
     /// Generates ids when no random source is injected. It is locked only briefly.
     rng: std::sync::Mutex<Seeded>,
-    reports: Arc<Batcher<Namespace, report::TimedReport, acta_core::store::Reported>>,
+    reports: Arc<Batcher<Namespace, report::TimedReport, acta_core::interface::Reported>>,
     outlooks: Arc<Batcher<(), outlook::Claims, Vec<Outlook>>>,
     lookups: Arc<lookups::Lookups>,
     shared_records: Arc<records::Shared>,

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acta_core::changes::Changes;
+use acta_core::interface::Changes;
 use acta_core::{Namespace, Result};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -191,7 +191,8 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::Ordering;
 
-    use acta_core::store::{JobBatch, JobQuery, JobSpec};
+    use acta_core::interface::{JobBatch, JobQuery};
+    use acta_core::model::JobSpec;
     use acta_core::{JobId, Json, Namespace, Store as _, StoreExt as _};
     use acta_testkit::postgres::{Database, Server, Stop};
 

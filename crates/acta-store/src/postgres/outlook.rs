@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use acta_core::internal::failure_queue;
-use acta_core::store::{Claim, ClaimOptions, Outlook};
+use acta_core::interface::{Claim, ClaimOptions, Outlook};
+use acta_core::model::failure_queue;
 use acta_core::{Result, Span};
 use tokio_postgres::Row;
 
@@ -11,7 +11,7 @@ use super::PostgresStore;
 use super::codec::get;
 use super::connection::Connections;
 use super::session::{params, statement};
-use crate::internal::batcher::share_out;
+use crate::batcher::share_out;
 
 pub(super) type Claims = Vec<(Claim, ClaimOptions)>;
 

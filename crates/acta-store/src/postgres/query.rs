@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::sharing;
-use acta_core::rows::Queue;
-use acta_core::store::{Found, Overview, QueueFilter};
-use acta_core::trend::Trend;
+use acta_core::interface::{Found, Overview, QueueFilter};
+use acta_core::model::{Queue, Trend, sharing};
 use acta_core::{Error, Identity, JobId, Label, Namespace, QueueConfig, Result, Rules, Seeded};
 
 use super::PostgresStore;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use acta_core::store::{Record, RecordKind, RecordQuery};
+use acta_core::interface::{Record, RecordKind, RecordQuery};
 use acta_core::{Json, Result, Timestamp};
 use tokio_postgres::Row;
 
@@ -12,7 +12,7 @@ use super::codec::{self, get};
 use super::connection::Connections;
 use super::connection::capacity::Call;
 use super::session::{Session, params, statement};
-use crate::internal::batcher::Batcher;
+use crate::batcher::Batcher;
 
 /// The value that a record must still have, and the record to write.
 type Swap = (Option<Json>, Record);

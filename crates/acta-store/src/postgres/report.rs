@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::internal::life::Period;
-use acta_core::store::{Beat, Claimant, Heartbeats, JobUpdate, Report, Reported};
+use acta_core::interface::{Beat, Claimant, Heartbeats, JobUpdate, Report, Reported};
+use acta_core::model::Period;
 use acta_core::{Error, JobId, Label, Namespace, Result, Span, Timestamp};
 use tokio_postgres::Row;
 

@@ -6,8 +6,8 @@
 
 use std::cell::{Cell, RefCell};
 
-use acta_core::rows::Queue;
-use acta_core::store::Openness;
+use acta_core::interface::Openness;
+use acta_core::model::Queue;
 use acta_core::{
     Backoff, Definition, Error, Family, Label, Name, Namespace, QueueConfig, QueueSettings, Result, Span, Timestamp,
 };

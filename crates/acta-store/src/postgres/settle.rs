@@ -1,8 +1,7 @@
 //! Settling.
 
-use acta_core::internal::Interruption;
-use acta_core::job::FailureKind;
-use acta_core::store::{Outcome, SettleAnswer, Settlement, Wave};
+use acta_core::interface::{Interruption, Outcome, SettleAnswer, Settlement, Wave};
+use acta_core::model::FailureKind;
 use acta_core::{Error, Label, Result, Span, Timestamp};
 use tokio_postgres::Row;
 

@@ -2,12 +2,9 @@
 
 use std::collections::HashMap;
 
-use acta_core::history::Entry;
-use acta_core::job::Tally;
-use acta_core::policy::MAX_WORKERS;
-use acta_core::rows::Queue;
-use acta_core::stats::{Flow, Minute, Presence, Registered, WorkerInfo, first_minute};
-use acta_core::trend::{Measures, Trend};
+use acta_core::model::{
+    Entry, Flow, MAX_WORKERS, Measures, Minute, Presence, Queue, Registered, Tally, Trend, WorkerInfo, first_minute,
+};
 use acta_core::{Label, Result, Timestamp};
 use tokio_postgres::Row;
 

@@ -1,11 +1,9 @@
 //! Export and import, for copies between ledgers.
 
-use acta_core::internal::join_config;
-use acta_core::internal::life::holds_times;
-use acta_core::limit::Throttle;
-use acta_core::memory::{Common, Contents};
-use acta_core::rows::Rows;
-use acta_core::store::{CopyPreconditions, Mark, Openness, PartSender, PartWriter};
+use acta_core::interface::parts::{PartSender, PartWriter};
+use acta_core::interface::{Common, Contents, CopyPreconditions, Mark, Openness, holds_times};
+use acta_core::model::{Throttle, join_config};
+use acta_core::rules::Rows;
 use acta_core::{Clock, Error, JobId, Json, Label, Name, Namespace, Result, Timestamp};
 
 use super::codec::{self, get};

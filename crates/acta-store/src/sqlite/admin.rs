@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use acta_core::internal::sharing::{self, Change};
-use acta_core::internal::{join_config, split_config, unknown};
-use acta_core::store::Operated;
+use acta_core::interface::Operated;
+use acta_core::model::sharing::Change;
+use acta_core::model::{join_config, sharing, split_config, unknown};
 use acta_core::{Error, Namespace, QueueConfig, Result};
 
 use super::SqliteStore;

@@ -1,7 +1,8 @@
 //! Uploads and attachments.
 
-use acta_core::rules::files::{self, FileContext, FileRows, Owner, StoredFile};
-use acta_core::store::FileWrite;
+use acta_core::interface::FileWrite;
+use acta_core::rules::files;
+use acta_core::rules::files::{FileContext, FileRows, Owner, StoredFile};
 use acta_core::{Attachment, AttachmentId, Error, JobId, Namespace, Result, Timestamp};
 
 use super::connection::{Db, Statement, statement};

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use acta_core::internal::receipt;
-use acta_core::store::{Claim, ClaimAnswer, ClaimOptions, SettleAnswer, Wave};
+use acta_core::interface::{Claim, ClaimAnswer, ClaimOptions, SettleAnswer, Wave, receipt};
 use acta_core::{Result, Rules};
 
 use super::rows::SqlRows;

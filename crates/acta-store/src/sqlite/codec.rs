@@ -1,14 +1,13 @@
 //! Conversion between database rows and core types.
 
-use acta_core::internal::life::{EntryTimes, StepTimes, TimedStep};
-use acta_core::internal::steps::{StepCounts, StepName};
-use acta_core::job::{KeyHold, Settled, Tally};
-use acta_core::rows::KeyRecord;
+use acta_core::interface::TimedStep;
+use acta_core::model::steps::{StepCounts, StepName};
+use acta_core::model::{EntryTimes, KeyHold, KeyRecord, Settled, StepTimes, Tally};
 use acta_core::{Detail, Identity, JobId, JobState, Json, Label, Name, Span, State, Timestamp, Traceparent};
 use rusqlite::types::{FromSql, ToSqlOutput, Type, ValueRef};
 use rusqlite::{Error, Result, Row, ToSql, params_from_iter};
 
-use acta_core::job::LaneNumber;
+use acta_core::model::LaneNumber;
 
 /// The number of a namespace in its ledger.
 pub(super) type NamespaceNumber = i64;
@@ -196,7 +195,7 @@ pub(super) fn identity(row: &impl Columns, from: usize) -> Result<Identity> {
             .as_str_or_null()
             .map_err(|_| unfit(at(9), "is not text"))?
             .map(Traceparent::trusted),
-        attributes: acta_core::internal::decode_attributes(attributes),
+        attributes: acta_core::model::decode_attributes(attributes),
     })
 }
 
@@ -217,7 +216,7 @@ pub(super) fn identity_cells<'i>(row: u64, job: &'i Identity, texts: &'i [Option
 /// A job's back-off and attributes as they are stored.
 pub(super) fn identity_texts(job: &Identity) -> [Option<String>; 2] {
     let backoff = job.backoff.and_then(|backoff| serde_json::to_string(&backoff).ok());
-    [backoff, acta_core::internal::encode_attributes(&job.attributes)]
+    [backoff, acta_core::model::encode_attributes(&job.attributes)]
 }
 
 /// A borrowed database value.
@@ -319,11 +318,11 @@ pub(super) fn bind<T: ToSql>(values: impl IntoIterator<Item = T>) -> impl rusqli
 }
 
 /// Decodes a history entry.
-pub(super) fn entry(row: &Row<'_>) -> Result<acta_core::history::Entry> {
+pub(super) fn entry(row: &Row<'_>) -> Result<acta_core::model::Entry> {
     let kind: String = row.get(2)?;
     let event =
         serde_json::from_value(serde_json::Value::String(kind)).map_err(|_| unfit(2, "is not a valid event kind"))?;
-    Ok(acta_core::history::Entry {
+    Ok(acta_core::model::Entry {
         row: row.get::<_, Option<i64>>(0)?.map(i64::cast_unsigned),
         at: Timestamp::from_millis(row.get(1)?),
         event,
@@ -337,8 +336,8 @@ pub(super) fn entry(row: &Row<'_>) -> Result<acta_core::history::Entry> {
 }
 
 /// Decodes a history entry. Returns `None` for a kind of event that only a later release knows.
-pub(super) fn known_entry(row: &Row<'_>) -> Result<Option<acta_core::history::Entry>> {
-    acta_core::internal::is_known_event(&row.get::<_, String>(2)?).then(|| entry(row)).transpose()
+pub(super) fn known_entry(row: &Row<'_>) -> Result<Option<acta_core::model::Entry>> {
+    acta_core::model::is_known_event(&row.get::<_, String>(2)?).then(|| entry(row)).transpose()
 }
 
 /// Decodes the two columns that follow those of a history entry.
@@ -391,8 +390,8 @@ pub(super) fn tally(row: &Row<'_>, column: usize) -> Result<Tally> {
     Ok(Tally(state, counter >= BUSINESS))
 }
 
-pub(super) fn lane(row: &Row<'_>) -> Result<acta_core::rows::Lane> {
-    Ok(acta_core::rows::Lane {
+pub(super) fn lane(row: &Row<'_>) -> Result<acta_core::model::Lane> {
+    Ok(acta_core::model::Lane {
         number: LaneNumber(number(row, 0)?),
         name: Label::trusted(row.get::<_, String>(1)?),
         live: number(row, 2)?,

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::path::Path;
 
-use acta_core::policy::MAX_BYTES_PER_CALL;
+use acta_core::model::MAX_BYTES_PER_CALL;
 use acta_core::{Error, JobId, JobState, Result};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, Params, Row};

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use acta_core::internal::links::{EndedWaiter, Links, MAX_HOPS, MAX_LISTED_DEPENDENTS, OpenFailure, Peer};
-use acta_core::workflow::{ChildCounts, LinkPage, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
+use acta_core::interface::{LinkPage, LinkQuery, Relation, Spawn, Spawned};
+use acta_core::model::{ChildCounts, LinkStatus};
+use acta_core::rules::links::{EndedWaiter, Links, MAX_HOPS, MAX_LISTED_DEPENDENTS, OpenFailure, Peer};
 use acta_core::{Attributes, JobId, Json, Name, Namespace, Result};
 use rusqlite::Row;
 

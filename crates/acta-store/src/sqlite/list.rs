@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use acta_core::internal::page_bytes;
-use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::store::{Found, JobQuery, Sieve};
+use acta_core::interface::{Found, JobQuery, Sieve, page_bytes};
+use acta_core::model::MAX_BYTES_PER_CALL;
 use acta_core::{Detail, Error, Identity, Job, JobId, Label, Namespace, Result, Timestamp};
 use rusqlite::Params;
 

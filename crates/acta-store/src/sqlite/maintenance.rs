@@ -1,6 +1,6 @@
 //! Finding the queues that need maintenance, and purging deleted ones.
 
-use acta_core::internal::STALE_STATS_MS;
+use acta_core::model::STALE_STATS_MS;
 use acta_core::{Namespace, Result, Timestamp};
 
 use super::codec::{self, NamespaceNumber};

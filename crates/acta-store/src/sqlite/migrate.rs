@@ -1,7 +1,7 @@
 //! Schema migrations.
 
-use acta_core::policy::WORKER_LOST;
-use acta_core::store::{Finding, RecordKind};
+use acta_core::interface::{Finding, RecordKind};
+use acta_core::model::WORKER_LOST;
 use acta_core::{Clock as _, Format, Result, SystemClock};
 
 use super::connection::{Db, statement};

@@ -38,7 +38,7 @@ mod writes;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use acta_core::random::Random;
+use acta_core::value::Random;
 use acta_core::{Changes, Clock, Error, Namespace, Result, Seeded, SystemClock};
 
 use connection::Db;

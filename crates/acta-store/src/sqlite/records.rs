@@ -1,6 +1,6 @@
 //! Records.
 
-use acta_core::store::{Record, RecordQuery, RequestKey};
+use acta_core::interface::{Record, RecordQuery, RequestKey};
 use acta_core::{Json, Result, Timestamp};
 
 use super::connection::{Db, Statement, statement};

@@ -1,6 +1,6 @@
 //! Runs the core rules inside a transaction.
 
-use acta_core::rows::Queue;
+use acta_core::model::Queue;
 use acta_core::{Namespace, Result, Rules};
 
 use super::codec::NamespaceNumber;

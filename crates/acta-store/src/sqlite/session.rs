@@ -3,13 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
-use acta_core::internal::{sharing, unknown};
-use acta_core::job::Tally;
-use acta_core::random::Random;
-use acta_core::rows::Queue;
-use acta_core::stats::Flow;
-use acta_core::store::Openness;
-use acta_core::trend::Measures;
+use acta_core::interface::Openness;
+use acta_core::model::{Flow, Measures, Queue, Tally, sharing, unknown};
+use acta_core::value::Random;
 use acta_core::{
     Clock, Definition, Error, Format, JobId, Name, Namespace, QueueConfig, QueueSettings, Result, Timestamp,
 };

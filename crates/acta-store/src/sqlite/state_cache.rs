@@ -50,7 +50,7 @@ impl Added {
     pub(super) fn new(job: Job, ns: NamespaceNumber, name: i64) -> Self {
         let Job { row, identity, standing: job_state, .. } = job;
         let backoff = identity.backoff.as_ref().and_then(|backoff| serde_json::to_string(backoff).ok());
-        let attributes = acta_core::internal::encode_attributes(&identity.attributes);
+        let attributes = acta_core::model::encode_attributes(&identity.attributes);
         Self { row, ns, name, identity, backoff, attributes, standing: job_state }
     }
 

@@ -1,8 +1,7 @@
 //! The worker registry and per-minute throughput.
 
-use acta_core::stats::{Flow, Minute, Registered, WorkerInfo, first_minute};
-use acta_core::store::{Overview, QueueFilter};
-use acta_core::trend::{Measures, Trend};
+use acta_core::interface::{Overview, QueueFilter};
+use acta_core::model::{Flow, Measures, Minute, Registered, Trend, WorkerInfo, first_minute};
 use acta_core::{Label, Namespace, Result, Timestamp};
 use rusqlite::Row;
 

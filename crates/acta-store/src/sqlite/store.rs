@@ -3,20 +3,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use acta_core::explain::{Diagnosis, LaneView};
-use acta_core::internal::derived;
-use acta_core::internal::life::{FoundStep, Life, LifeParts, Period, StepQuery, TransactionStatus};
-use acta_core::limit::LimitUsage;
-use acta_core::memory::Common;
-use acta_core::rows::KeyRecord;
-use acta_core::store::{
-    Amendments, Beat, Claim, ClaimOptions, Contact, Delivered, Enqueued, FailurePage, FileWrite, Finding, Found,
-    Heartbeats, Hold, JobBatch, JobQuery, JobSpec, LaneFilter, Mark, Operated, Operation, Outlook, Overview, Page,
-    PartReceiver, PartSender, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey, SettleAnswer, Sieve,
-    Sifted, Wave,
+use acta_core::interface::parts::{PartReceiver, PartSender};
+use acta_core::interface::{
+    Amendments, Beat, Claim, ClaimOptions, Common, Contact, Delivered, Enqueued, FailurePage, FileWrite, Finding,
+    Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery,
+    Mark, Operated, Operation, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
+    SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, TransactionStatus, Wave, derived,
 };
-use acta_core::trend::Trend;
-use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, Spawn, Spawned};
+use acta_core::model::{ChildCounts, Diagnosis, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Trend};
 use acta_core::{
     Attachment, AttachmentId, Definition, Error, Format, Identity, JobId, Json, Label, Namespace, QueueConfig, Result,
     Store, Timestamp,

@@ -3,11 +3,10 @@
 use std::fs::File;
 use std::path::Path;
 
-use acta_core::internal::join_config;
-use acta_core::internal::life::holds_times;
-use acta_core::memory::{Common, Contents};
-use acta_core::rows::{KeyRecord, Rows};
-use acta_core::store::{CopyPreconditions, Finding, Mark, PartSender, PartWriter};
+use acta_core::interface::parts::{PartSender, PartWriter};
+use acta_core::interface::{Common, Contents, CopyPreconditions, Finding, Mark, holds_times};
+use acta_core::model::{KeyRecord, join_config};
+use acta_core::rules::Rows;
 use acta_core::{Detail, Error, Job, JobId, Json, Label, Name, Namespace, Result, Timestamp};
 use rusqlite::Row;
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use acta_core::Result;
 
 use super::connection::Db;
-use crate::internal::health::Health;
+use crate::health::Health;
 use crate::turnstile::{self, Turnstile};
 
 /// The growth of the log, in 4 KiB pages, that triggers a checkpoint. A checkpoint syncs several times, and a rare one

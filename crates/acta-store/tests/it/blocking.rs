@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::StoreExt as _;
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Delivered, Enqueued, Heartbeats, JobBatch, JobSpec, RequestKey};
-use acta_core::{Clock as _, QueueConfig, Result, Span, Store, SystemClock};
+use acta_core::interface::{Claim, ClaimOutcome, Claimant, Delivered, Enqueued, Heartbeats, JobBatch, RequestKey};
+use acta_core::model::JobSpec;
+use acta_core::{Clock as _, QueueConfig, Result, Span, Store, StoreExt as _, SystemClock};
 use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres, sqlite};
 use acta_testkit::fixture::{label, namespace, new_job, with_key};
 use acta_testkit::postgres::Database;

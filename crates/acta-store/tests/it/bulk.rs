@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use acta_core::job::FailureKind;
-use acta_core::store::{
-    Action, Amendment, Amendments, Claimant, Dedup, Failure, JobUpdate, Operated, Operation, Outcome, Settlement, Wave,
+use acta_core::interface::{
+    Action, Amendment, Amendments, Claimant, Failure, JobUpdate, Operated, Operation, Outcome, Settlement, Wave,
 };
+use acta_core::model::{Dedup, FailureKind};
 use acta_core::{Clock, JobId, Name, Result, Store, Timestamp};
 use acta_store::{PostgresStore, SqliteStore, postgres, sqlite};
 use acta_testkit::fixture::{Provider, START, json, label, namespace, new_job, reference};

@@ -4,13 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::common::child::{add, claim, label, numbered, queue, settle};
-use acta_core::StoreExt as _;
-use acta_core::relay::delivery_key;
-use acta_core::store::{
-    Action, Dedup, Delivered, Hold, JobBatch, JobFilter, JobQuery, JobSpec, Operation, Outcome, QueueFilter,
-    Settlement, Wave,
+use acta_core::interface::{
+    Action, Delivered, Hold, JobBatch, JobFilter, JobQuery, Operation, Outcome, QueueFilter, Settlement, Wave,
 };
-use acta_core::{Error, Item, JobId, Json, ManualClock, Namespace, Seeded, State, Store, Timestamp};
+use acta_core::loops::relay::delivery_key;
+use acta_core::model::{Dedup, JobSpec};
+use acta_core::{Error, Item, JobId, Json, ManualClock, Namespace, Seeded, State, Store, StoreExt as _, Timestamp};
 use acta_store::FileStore;
 use acta_store::file::Options;
 use acta_testkit::block_on;
@@ -148,7 +147,7 @@ fn item_can_be_moved_to_another_queue_file() {
     let found = block_on(ledger.store.job(ids[1].clone())).unwrap();
     assert_eq!(found.namespace.to_string(), "transactions/other");
     assert_eq!(ledger.claim(5).len(), 1);
-    let other = acta_core::store::Claim::one(Namespace::transaction_queue("other").unwrap(), label("r"));
+    let other = acta_core::interface::Claim::one(Namespace::transaction_queue("other").unwrap(), label("r"));
     block_on(ledger.store.claim(other)).unwrap();
     assert!(ledger.item(&ids[1]).contains("\"queue\":\"other\""));
 }
@@ -331,7 +330,7 @@ fn batch_reads_and_writes_the_file_once() {
     );
     let done = |id: JobId| Settlement {
         id,
-        claimant: acta_core::store::Claimant::fence(1),
+        claimant: acta_core::interface::Claimant::fence(1),
         outcome: Outcome::Succeeded(None),
     };
     let settlements: Vec<Settlement> =
@@ -342,7 +341,7 @@ fn batch_reads_and_writes_the_file_once() {
     };
     assert_eq!(counted(&settles), (1, 1));
     let nothing = |store: &FileStore| {
-        assert_eq!(block_on(store.recover(queue(), acta_core::store::Contact::unbroken())).unwrap(), 0)
+        assert_eq!(block_on(store.recover(queue(), acta_core::interface::Contact::unbroken())).unwrap(), 0)
     };
     assert_eq!(counted(&nothing), (1, 0), "a no-op should not write");
 }
@@ -409,7 +408,7 @@ fn unsaved_row_numbers_do_not_collide() {
     let other = FileStore::open(ledger.folder.path(), Options::default()).unwrap();
     block_on(add(&other, vec![numbered(2), numbered(3)])).unwrap();
     let hand = Namespace::transaction_queue("hand").unwrap();
-    block_on(ledger.store.claim(acta_core::store::Claim::one(hand, label("r")))).unwrap();
+    block_on(ledger.store.claim(acta_core::interface::Claim::one(hand, label("r")))).unwrap();
     ledger.assert_consistent();
 }
 

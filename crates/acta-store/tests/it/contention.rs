@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use acta_core::StoreExt as _;
-use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Failure, Heartbeats, Hold, JobBatch, JobFilter, JobSpec, Operation, Outcome,
+use acta_core::interface::{
+    Action, Claim, ClaimOutcome, Claimant, Failure, Heartbeats, Hold, JobBatch, JobFilter, Operation, Outcome,
     Settlement, Wave,
 };
-use acta_core::{Error, JobId, Label, Namespace, QueueSettings, Span, Store};
+use acta_core::model::JobSpec;
+use acta_core::{Error, JobId, Label, Namespace, QueueSettings, Span, Store, StoreExt as _};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::fixture::{json, label};
 use acta_testkit::invariants::violations;
@@ -101,14 +101,14 @@ async fn work(client: Client, robot: String) -> Result<(), Error> {
             .exchange(
                 Some(Wave { namespace: queue(), settlements: std::mem::take(&mut wave) }),
                 claim,
-                acta_core::store::ClaimOptions::default(),
+                acta_core::interface::ClaimOptions::default(),
             )
             .await?;
         let ClaimOutcome::Claimed(jobs) = exchanged.1.outcome else { continue };
         let beats = jobs.iter().map(|job| (job.identity.id.clone(), Claimant::fence(job.standing.fence))).collect();
         client.store.heartbeat(Heartbeats { namespace: queue(), beats, lease: None, worker: None }).await?;
         for (index, job) in jobs.into_iter().enumerate() {
-            let failure = Failure::new(acta_core::job::FailureKind::System, "again");
+            let failure = Failure::new(acta_core::model::FailureKind::System, "again");
             let outcome = match index % 7 {
                 5 => Outcome::Failed(Failure { retry_after: Some(Span::from_millis(1)), ..failure }),
                 6 => Outcome::Release,
@@ -143,7 +143,7 @@ async fn operate(client: Client, mut seed: u64) -> Result<(), Error> {
 /// Recovers and prunes.
 async fn run_maintenance(client: Client) -> Result<(), Error> {
     while client.goes_on() {
-        client.store.recover(queue(), acta_core::store::Contact::unbroken()).await?;
+        client.store.recover(queue(), acta_core::interface::Contact::unbroken()).await?;
         client.store.prune(queue(), 50).await?;
     }
     Ok(())
@@ -217,7 +217,7 @@ async fn drain(store: &PostgresStore) {
         let mut filter = filter;
         loop {
             let page = store.search(filter.clone().into()).await.unwrap();
-            let is_live = |found: &acta_core::store::Found| !found.job.standing.state.is_final();
+            let is_live = |found: &acta_core::interface::Found| !found.job.standing.state.is_final();
             live.extend(page.jobs.into_iter().filter(is_live).map(|found| found.job.identity.id));
             match page.next {
                 Some(next) => filter.after_row = Some(next),

@@ -1,6 +1,6 @@
 //! PostgreSQL as it is deployed: several hosts, unusual defaults, lost connections and damage.
 
-use acta_core::store::Outcome;
+use acta_core::interface::Outcome;
 use acta_core::{State, Store};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::block_on;
@@ -98,10 +98,11 @@ fn a_capital_i_works_in_a_turkish_database() {
     let database = Database::speaking(Server::shared_url(), "LOCALE_PROVIDER icu ICU_LOCALE 'tr-TR'");
     block_on(async {
         let store = open(&database.url()).await;
-        let add = |queue: &str| store.add(acta_core::store::JobBatch::new(queue.parse().unwrap(), vec![numbered(1)]));
+        let add =
+            |queue: &str| store.add(acta_core::interface::JobBatch::new(queue.parse().unwrap(), vec![numbered(1)]));
         add("queues/Invoices").await.unwrap();
         add("queues/Invoices").await.unwrap();
-        assert!(acta_core::internal::parts::contents(&store, "queues/Invoices".parse().unwrap()).await.is_ok());
+        assert!(acta_core::interface::parts::contents(&store, "queues/Invoices".parse().unwrap()).await.is_ok());
         assert!(matches!(add("queues/invoices").await, Err(acta_core::Error::CaseDiffers { .. })));
     });
 }

@@ -1,6 +1,6 @@
 //! TLS connections to PostgreSQL and their URL options.
 
-use acta_core::store::QueueFilter;
+use acta_core::interface::QueueFilter;
 use acta_core::{Error, Store};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Database, Server, sql};

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use acta_core::policy::MAX_PER_CALL;
-use acta_core::store::{Action, Claimant, Heartbeats, JobUpdate, Operation, Settlement, Wave};
-use acta_core::workflow::MAX_CHILDREN;
+use acta_core::interface::{Action, Claimant, Heartbeats, JobUpdate, Operation, Settlement, Wave};
+use acta_core::model::{MAX_CHILDREN, MAX_PER_CALL};
 use acta_core::{Job, JobId, State};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::fixture::{Fixture, ids, json, namespace};

@@ -6,7 +6,8 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use crate::common::child::{add, claim, label, numbered, open, queue, settle};
-use acta_core::store::{Dedup, Outcome};
+use acta_core::interface::Outcome;
+use acta_core::model::Dedup;
 use acta_core::{Error, Item, State};
 use acta_store::SqliteStore;
 use acta_store::sqlite::Options;
@@ -120,7 +121,7 @@ fn concurrent_duplicates_create_one_job() {
             for task in 0..50 {
                 let (store, key) = (Arc::clone(&stores[task % 2]), key.clone());
                 let job = spec! { dedup: Some(Dedup { key, while_live: false }), ..numbered(task) };
-                let enqueue = acta_core::store::JobBatch::new(queue(), vec![job]);
+                let enqueue = acta_core::interface::JobBatch::new(queue(), vec![job]);
                 tasks.push(tokio::spawn(async move { store.add(enqueue).await }));
             }
             let mut added = Vec::new();

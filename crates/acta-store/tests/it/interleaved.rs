@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::common::session::{Session, ledger};
-use acta_core::StoreExt as _;
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Hold, JobBatch, JobSpec, Outcome, Settlement, Wave};
-use acta_core::{Error, Name, OnDuplicate, Store};
+use acta_core::interface::{Claim, ClaimOutcome, Claimant, Hold, JobBatch, Outcome, Settlement, Wave};
+use acta_core::model::JobSpec;
+use acta_core::{Error, Name, OnDuplicate, Store, StoreExt as _};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::fixture::{in_lane, json, label, namespace, new_job};
 use acta_testkit::postgres::{Database, Server, sql};
@@ -64,7 +64,7 @@ async fn a_blocked_claim_sees_a_concurrent_queue_pause() {
             .exchange(
                 Some(Wave { namespace: namespace("q"), settlements }),
                 claim(10),
-                acta_core::store::ClaimOptions::default(),
+                acta_core::interface::ClaimOptions::default(),
             )
             .await
     });

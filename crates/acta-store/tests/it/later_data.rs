@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use acta_core::StoreExt as _;
-use acta_core::job::FailureKind;
-use acta_core::limit::{Limit, Quota};
-use acta_core::store::{Action, Dedup, Failure, Hold, Operation, Outcome, QueueFilter, Record};
-use acta_core::{Definition, JobId, ManualClock, Name, QueueConfig, Span, Store, SystemClock, Timestamp};
+use acta_core::interface::{Action, Failure, Hold, Operation, Outcome, QueueFilter, Record};
+use acta_core::model::{Dedup, FailureKind, Limit, Quota};
+use acta_core::{
+    Definition, JobId, ManualClock, Name, QueueConfig, Span, Store, StoreExt as _, SystemClock, Timestamp,
+};
 use acta_testkit::block_on;
 use acta_testkit::postgres::sql;
 use acta_testkit::spec;
@@ -173,11 +173,11 @@ fn a_database_keeps_unknown_settings_and_hides_unknown_events(store: &dyn Store,
     block_on(store.queues(QueueFilter { namespace: None, activity: Some(1) })).unwrap();
     block_on(store.diagnose(id)).unwrap();
     assert!(
-        block_on(acta_core::internal::parts::contents(&*store, queue())).is_err(),
+        block_on(acta_core::interface::parts::contents(&*store, queue())).is_err(),
         "in a ledger of this format, they are damage"
     );
     run("UPDATE @ledger SET format = format + 1");
-    assert_eq!(block_on(acta_core::internal::parts::contents(&*store, queue())).unwrap().history.len(), 2);
+    assert_eq!(block_on(acta_core::interface::parts::contents(&*store, queue())).unwrap().history.len(), 2);
 }
 
 #[test]

@@ -2,9 +2,8 @@
 
 use crate::common;
 
-use acta_core::StoreExt as _;
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Outcome, Settlement, Wave};
-use acta_core::{Error, Job, Label, Namespace, Store};
+use acta_core::interface::{Claim, ClaimOutcome, Claimant, Outcome, Settlement, Wave};
+use acta_core::{Error, Job, Label, Namespace, Store, StoreExt as _};
 use acta_store::{Migration, PostgresStore, SqliteStore, postgres, sqlite};
 use acta_testkit::postgres::{Database, Server, sql};
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use acta_core::relay::{Reason, Requeue, Row, Source};
-use acta_core::store::{Dedup, Delivered, JobSpec};
+use acta_core::interface::Delivered;
+use acta_core::loops::relay::{Reason, Requeue, Row, Source};
+use acta_core::model::{Dedup, JobSpec};
 use acta_core::{Clock as _, Json, Label, Span, Store, SystemClock};
 use acta_store::PostgresStore;
 use acta_store::outbox::{Dialect, TableName, open};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use acta_core::relay::{PollResult, Reason, Requeue, Source};
+use acta_core::loops::relay::{PollResult, Reason, Requeue, Source};
 use acta_core::{Clock as _, Span, SystemClock};
 use acta_store::outbox::{Dialect, TableName, open};
 use acta_testkit::mariadb::{Database, Server, begin, sql};

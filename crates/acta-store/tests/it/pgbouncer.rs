@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use crate::common::child::{add, label, numbered, queue};
 use crate::common::session::{Session, ledger};
-use acta_core::StoreExt as _;
-use acta_core::store::{Action, Claim, ClaimOutcome, Claimant, Heartbeats, Operation, Outcome, Settlement, Wave};
-use acta_core::{Job, State, Store};
+use acta_core::interface::{Action, Claim, ClaimOutcome, Claimant, Heartbeats, Operation, Outcome, Settlement, Wave};
+use acta_core::{Job, State, Store, StoreExt as _};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Server, free_port, not_root};
 
@@ -90,7 +89,7 @@ async fn work(store: Arc<PostgresStore>, task: usize) -> usize {
             .exchange(
                 Some(Wave { namespace: queue(), settlements }),
                 claim.clone(),
-                acta_core::store::ClaimOptions::default(),
+                acta_core::interface::ClaimOptions::default(),
             )
             .await
             .unwrap();

@@ -9,9 +9,9 @@ use std::time::Duration;
 use crate::common::child::{
     acknowledge, acknowledgements, add, claim, label, numbered, open, open_at, queue, role, settle, spawn,
 };
-use acta_core::StoreExt as _;
-use acta_core::store::{Action, Dedup, Operation, Outcome};
-use acta_core::{Clock, JobId, ManualClock, Random, Seeded, Span, State, Store, SystemClock};
+use acta_core::interface::{Action, Operation, Outcome};
+use acta_core::model::Dedup;
+use acta_core::{Clock, JobId, ManualClock, Random, Seeded, Span, State, Store, StoreExt as _, SystemClock};
 use acta_testkit::block_on;
 use acta_testkit::invariants::{all_jobs, violations};
 use acta_testkit::spec;
@@ -95,7 +95,7 @@ async fn work_once(store: &dyn Store, random: &mut Seeded) {
 
 /// Performs every kind of write, so that every failpoint is reached.
 async fn everything(ledger: &Path) {
-    use acta_core::store::{Amendment, Amendments, Hold, JobUpdate, Report, Restart};
+    use acta_core::interface::{Amendment, Amendments, Hold, JobUpdate, Report, Restart};
     let clock = Arc::new(ManualClock::new(SystemClock.now()));
     let store = open_at(ledger, Arc::clone(&clock) as Arc<dyn Clock>);
     let store = store.as_ref();
@@ -124,7 +124,7 @@ async fn everything(ledger: &Path) {
     let signal = acta_core::Name::new("signal", "go").unwrap();
     act(&ids[3], Action::Signal { name: signal.clone(), payload: acta_core::Json::null() }).await;
     for job in claim(store, "r", 3).await.unwrap() {
-        let claimant = acta_core::store::Claimant::fence(job.standing.fence);
+        let claimant = acta_core::interface::Claimant::fence(job.standing.fence);
         let report =
             |news| Report { namespace: queue(), id: job.identity.id.clone(), claimant: claimant.clone(), news };
         store.report(report(JobUpdate::Started), None).await.unwrap();

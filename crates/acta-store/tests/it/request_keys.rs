@@ -1,6 +1,7 @@
 //! How the key of a client's request is stored.
 
-use acta_core::store::{Delivered, JobBatch, RecordKind, RequestKey, copy};
+use acta_core::admin::copy;
+use acta_core::interface::{Delivered, JobBatch, RecordKind, RequestKey};
 use acta_core::{Clock as _, Error, Store, SystemClock};
 use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres, sqlite};
 use acta_testkit::block_on;

@@ -3,8 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::common::session::{Session, ledger};
-use acta_core::StoreExt as _;
-use acta_core::{JobId, QueueConfig, Store};
+use acta_core::{JobId, QueueConfig, Store, StoreExt as _};
 use acta_store::{PostgresStore, postgres};
 
 /// Runs a test with a new ledger and a connection to it.

@@ -1,7 +1,6 @@
 //! Queue names and job attributes in the public SQL functions.
 
-use acta_core::StoreExt as _;
-use acta_core::{JobId, Namespace, Store};
+use acta_core::{JobId, Namespace, Store, StoreExt as _};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::block_on;
 
@@ -30,10 +29,10 @@ fn every_function_accepts_every_spelling() {
                 assert_eq!(session.one(&claim).await, format!("{id} 1"));
                 session.run(&format!("SELECT acta.heartbeat('{other}', ARRAY['{id}'], ARRAY[1::bigint])")).await;
                 if settle == "cancelled" {
-                    let operation = acta_core::store::Operation {
+                    let operation = acta_core::interface::Operation {
                         namespace: queue.clone(),
                         ids: vec![JobId::new(&id).unwrap()],
-                        action: acta_core::store::Action::Cancel { force: false },
+                        action: acta_core::interface::Action::Cancel { force: false },
                         actor: None,
                         reason: None,
                     };

@@ -2,10 +2,9 @@
 
 use crate::common::child::{add, claim, label, numbered, queue};
 use crate::common::session::{Session, ledger};
-use acta_core::StoreExt as _;
-use acta_core::job::FailureKind;
-use acta_core::store::{Action, Claimant, Failure, Operation, Outcome, Settlement, Wave};
-use acta_core::{JobId, Json, Name, Span, Store, Timestamp};
+use acta_core::interface::{Action, Claimant, Failure, Operation, Outcome, Settlement, Wave};
+use acta_core::model::FailureKind;
+use acta_core::{JobId, Json, Name, Span, Store, StoreExt as _, Timestamp};
 use acta_store::{PostgresStore, postgres};
 
 /// The queue of [`queue`], as SQL names it.

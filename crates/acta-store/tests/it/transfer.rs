@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::common::child::{add, claim, label, numbered, open_at, queue, settle};
-use acta_core::StoreExt as _;
-use acta_core::job::FailureKind;
-use acta_core::stats::{Activity, Presence, WorkerInfo};
-use acta_core::store::{
-    Action, Claimant, Dedup, Failure, Heartbeats, Hold, JobBatch, JobUpdate, Mark, Operation, Outcome, QueueFilter,
-    Report, Settlement, Wave, copy,
+use acta_core::admin::copy;
+use acta_core::interface::{
+    Action, Claimant, Failure, Heartbeats, Hold, JobBatch, JobUpdate, Mark, Operation, Outcome, QueueFilter, Report,
+    Settlement, Wave,
 };
+use acta_core::model::{Activity, Dedup, FailureKind, Presence, WorkerInfo};
 use acta_core::{
-    Backoff, Clock, Definition, Error, JobId, Json, ManualClock, Name, Namespace, QueueSettings, Span, Store, Timestamp,
+    Backoff, Clock, Definition, Error, JobId, Json, ManualClock, Name, Namespace, QueueSettings, Span, Store,
+    StoreExt as _, Timestamp,
 };
 use acta_testkit::block_on;
 use acta_testkit::fixture::START;
@@ -191,9 +191,10 @@ fn attributes_are_copied() {
         let (source, target) =
             (acta_testkit::Fixture::open(providers[from]), acta_testkit::Fixture::open(providers[to]));
         block_on(async {
-            let mut job = acta_core::store::JobSpec::new(json("1"));
+            let mut job = acta_core::model::JobSpec::new(json("1"));
             job.attributes.scheduled_at = Some(Timestamp::from_millis(START - 1));
-            let added = source.store.add(acta_core::store::JobBatch::new(queue(), vec![job.clone()])).await.unwrap();
+            let added =
+                source.store.add(acta_core::interface::JobBatch::new(queue(), vec![job.clone()])).await.unwrap();
             copy(&*source.store, &*target.store, ("from", "to"), source.clock.now()).await.unwrap();
             assert_eq!(*target.found(&added[0].id).await.job.identity.attributes, job.attributes, "{from} to {to}");
         });
@@ -223,7 +224,7 @@ fn workers_and_throughput_are_not_copied() {
             source.store.heartbeat(beats).await.unwrap();
             copy(&*source.store, &*target.store, ("one", "other"), Fixture::new().clock.now()).await.unwrap();
             // Trigger counter aggregation in stores that defer it.
-            target.store.recover(queue(), acta_core::store::Contact::unbroken()).await.unwrap();
+            target.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
             for (fixture, count) in [(&source, 1), (&target, 0)] {
                 let Activity { workers, minutes, .. } = fixture.activity(&queue().to_string(), 1_440).await;
                 assert_eq!((workers.len(), minutes.len()), (count, count), "from {from} to {to}");
@@ -290,7 +291,7 @@ fn copied_source_rejects_writes_and_names_the_target() {
             let claimant = Claimant::fence(1);
             let settlement = Settlement { id: id.clone(), claimant: claimant.clone(), outcome: Outcome::Release };
             let wave = Wave { namespace: queue(), settlements: vec![settlement] };
-            let one = acta_core::store::Claim::one(queue(), label("r"));
+            let one = acta_core::interface::Claim::one(queue(), label("r"));
             let beats = Heartbeats {
                 namespace: queue(),
                 beats: vec![(id.clone(), claimant.clone())],
@@ -305,12 +306,12 @@ fn copied_source_rejects_writes_and_names_the_target() {
                 add(&*store, vec![numbered(1)]).await.map(|_| ()),
                 store.claim(one.clone()).await.map(|_| ()),
                 store.settle(wave.clone()).await.map(|_| ()),
-                store.exchange(Some(wave), one, acta_core::store::ClaimOptions::default()).await.map(|_| ()),
+                store.exchange(Some(wave), one, acta_core::interface::ClaimOptions::default()).await.map(|_| ()),
                 store.heartbeat(beats).await.map(|_| ()),
                 store.report(report, None).await.map(drop),
                 store.operate(operation).await.map(|_| ()),
                 store.hold(hold).await,
-                store.recover(queue(), acta_core::store::Contact::unbroken()).await.map(|_| ()),
+                store.recover(queue(), acta_core::interface::Contact::unbroken()).await.map(|_| ()),
                 store.prune(queue(), 10).await.map(|_| ()),
                 acta_testkit::fixture::set_defaults(&*store, queue(), QueueSettings::default()).await,
                 store.define(Definition::new(Name::new("name", "x").unwrap())).await,
@@ -345,7 +346,7 @@ fn interrupted_copy_can_be_resumed() {
                     target.import(source.common().await.unwrap(), None).await.unwrap();
                 }
                 for (queue, _) in overview.queues.iter().take(steps.saturating_sub(2)) {
-                    acta_core::internal::parts::transfer(&*source, &*target, &queue.namespace, |_| {}).await.unwrap();
+                    acta_core::interface::parts::transfer(&*source, &*target, &queue.namespace, |_| {}).await.unwrap();
                 }
                 let error = add(&*target, vec![numbered(1)]).await.unwrap_err();
                 assert!(error.is_closed() && error.to_string().contains("run the same `copy` command"), "{error}");
@@ -422,7 +423,7 @@ fn inconsistent_ledger_is_not_copied() {
 /// Abandoning a copy reopens the source. A finished copy cannot be abandoned.
 #[test]
 fn unfinished_copy_can_be_abandoned() {
-    use acta_core::store::abandon_copy;
+    use acta_core::admin::abandon_copy;
     for (from, to) in [("a", "b.db"), ("c.db", "d")] {
         let fixture = Fixture::new();
         let (source, target) = (fixture.open(from), fixture.open(to));
@@ -431,7 +432,7 @@ fn unfinished_copy_can_be_abandoned() {
             target.mark(Mark::Arriving { from: from.into() }).await.unwrap();
             source.mark(Mark::Leaving { to: to.into() }).await.unwrap();
             target.import(source.common().await.unwrap(), None).await.unwrap();
-            acta_core::internal::parts::transfer(&*source, &*target, &queue(), |_| {}).await.unwrap();
+            acta_core::interface::parts::transfer(&*source, &*target, &queue(), |_| {}).await.unwrap();
             // Withdrawing the mark must not open a partial copy for writes.
             target.mark(Mark::Withdrawn).await.unwrap();
             assert!(add(&*target, vec![numbered(2)]).await.unwrap_err().is_closed());
@@ -464,7 +465,7 @@ fn manually_written_items_survive_a_copy() {
     std::fs::create_dir_all(fixture.path("a/transactions")).unwrap();
     std::fs::write(fixture.path("a/transactions/q.json"), items).unwrap();
     let seen = |name: &str| {
-        let item = |found: acta_core::store::Found| acta_core::Item::new(&found.namespace, &found.job);
+        let item = |found: acta_core::interface::Found| acta_core::Item::new(&found.namespace, &found.job);
         let jobs = block_on(all_jobs(&*fixture.open(name))).unwrap();
         jobs.into_iter().map(item).map(|item| serde_json::to_string(&item).unwrap()).collect::<Vec<_>>()
     };

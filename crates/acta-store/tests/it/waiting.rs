@@ -1,8 +1,9 @@
 //! What a store does for workers that wait.
 
-use acta_core::internal::NextOutlook;
-use acta_core::internal::receipt::{NOT_REPEATED, REPEATED};
-use acta_core::store::{Action, Claim, ClaimOptions, ClaimOutcome, Hold, JobBatch, Outlook, Record, RecordKind};
+use acta_core::interface::receipt::{NOT_REPEATED, REPEATED};
+use acta_core::interface::{
+    Action, Claim, ClaimOptions, ClaimOutcome, Hold, JobBatch, NextOutlook, Outlook, Record, RecordKind,
+};
 use acta_core::{Name, Span, Store};
 use acta_store::{SqliteStore, sqlite};
 use acta_testkit::fixture::{in_lane, json, label, namespace, new_job};
@@ -34,7 +35,7 @@ fn a_claim_is_idle_until_it_has_something_to_do() {
 
         fixture.pass(5);
         assert!(!is_idle("q", Some(&["other"])).await, "any claim processes a due job");
-        fixture.store.recover(namespace("q"), acta_core::store::Contact::unbroken()).await.unwrap();
+        fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
         assert!(is_idle("q", Some(&["other", ""])).await && is_idle("q", Some(&[])).await);
         assert!(!is_idle("q", Some(&["other", "mail"])).await && !is_idle("q", None).await);
 
@@ -64,8 +65,8 @@ fn a_failure_queue_is_not_idle_while_a_failure_is_on_its_way() {
         fixture.add_one("q", new_job()).await;
         let job = fixture.claim_one("q", "r").await;
         assert!(outlook(&fixture, "q.on-failure", None).await.is_idle);
-        let failure = acta_core::store::Failure::new(acta_core::job::FailureKind::Business, "no");
-        fixture.settle("q", &job, acta_core::store::Outcome::Failed(failure)).await.unwrap();
+        let failure = acta_core::interface::Failure::new(acta_core::model::FailureKind::Business, "no");
+        fixture.settle("q", &job, acta_core::interface::Outcome::Failed(failure)).await.unwrap();
         assert!(!outlook(&fixture, "q.on-failure", None).await.is_idle);
         assert!(outlook(&fixture, "q2.on-failure", None).await.is_idle);
     });

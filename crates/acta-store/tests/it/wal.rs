@@ -1,7 +1,8 @@
 //! SQLite's write-ahead log under steady writes.
 
 use acta_core::Store;
-use acta_core::store::{JobBatch, JobSpec};
+use acta_core::interface::JobBatch;
+use acta_core::model::JobSpec;
 use acta_store::{SqliteStore, sqlite};
 use acta_testkit::fixture::{json, namespace};
 

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use acta_core::StoreExt as _;
-use acta_core::store::{Action, Outcome, copy};
-use acta_core::workflow::{LinkStatus, Relation};
-use acta_core::{Clock, JobId, State, Store, SystemClock, checks};
+use acta_core::admin::{checks, copy};
+use acta_core::interface::{Action, Outcome, Relation};
+use acta_core::model::LinkStatus;
+use acta_core::{Clock, JobId, State, Store, StoreExt as _, SystemClock};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::block_on;
 use acta_testkit::fixture::{Fixture, Provider};
@@ -124,7 +124,7 @@ async fn jobs_from_a_late_transaction_do_not_deadlock_two_lanes() {
     let database = ledger();
     let ([adder, _, worker], store) = (sessions(&database).await, open(&database));
     let add = async |job| {
-        store.add(acta_core::store::JobBatch::new("q".parse().unwrap(), vec![job])).await.unwrap().remove(0).id
+        store.add(acta_core::interface::JobBatch::new("q".parse().unwrap(), vec![job])).await.unwrap().remove(0).id
     };
     let gate = add(plain()).await;
     claim(&worker, "q").await;

@@ -1,10 +1,8 @@
 //! Queue policies, deletion, logs, records and search.
 
-use acta_core::StoreExt as _;
-use acta_core::job::FailureKind;
-use acta_core::stats::Presence;
-use acta_core::store::{Failure, Heartbeats, JobBatch, JobFilter, JobQuery, Outcome, Record, RecordKind};
-use acta_core::{Backoff, Name, QueueConfig, State, Timestamp};
+use acta_core::interface::{Failure, Heartbeats, JobBatch, JobFilter, JobQuery, Outcome, Record, RecordKind};
+use acta_core::model::{FailureKind, Presence};
+use acta_core::{Backoff, Name, QueueConfig, State, StoreExt as _, Timestamp};
 
 use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job, with_key};
 use crate::spec;
@@ -31,7 +29,7 @@ pub async fn a_policy_applies_to_every_new_job(fixture: Fixture) {
         (Some(Name::trusted("book")), Some(Backoff::None), 7)
     );
     fixture.pass(2);
-    fixture.store.recover(namespace("q"), acta_core::store::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
     assert_eq!(fixture.state(&plain).await, State::Failed, "a lost job is not run again");
 }
 

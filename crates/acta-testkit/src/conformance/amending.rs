@@ -1,11 +1,10 @@
 //! From a failure to its fix: trends, search, corrections and handled failures.
 
-use acta_core::StoreExt as _;
-use acta_core::history::EventKind;
-use acta_core::internal::{FailureOrigin, Plan, RunFacts, conclude};
-use acta_core::job::FailureKind;
-use acta_core::store::{Action, Amendment, Amendments, Dedup, Failure, JobQuery, JobSpec, Operated, Outcome, Restart};
-use acta_core::{Error, Job, JobId, Json, Result, State};
+use acta_core::interface::{Action, Amendment, Amendments, Failure, JobQuery, Operated, Outcome, Restart};
+use acta_core::model::{Dedup, EventKind, FailureKind, JobSpec};
+use acta_core::rules::conclusion::{FailureOrigin, RunFacts, conclude};
+use acta_core::rules::plan::Plan;
+use acta_core::{Error, Job, JobId, Json, Result, State, StoreExt as _};
 
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job};
 use crate::spec;
@@ -53,7 +52,7 @@ pub async fn a_correction_keeps_the_job_and_its_old_payload(fixture: Fixture) {
 
     let mut restarts = fixture.store.history(id.clone()).await.unwrap();
     restarts.retain(|entry| entry.event == EventKind::Restarted);
-    let previous: Vec<_> = restarts.iter().map(acta_core::history::Entry::previous_payload).collect();
+    let previous: Vec<_> = restarts.iter().map(acta_core::model::Entry::previous_payload).collect();
     assert!(previous == [Some(json("null")), Some(json(&largest)), None], "an unchanged payload is only a restart");
     assert_eq!(restarts[0].actor, Some(label("editor")));
     for (payload, differs) in [(r#"{"amount": 1.50}"#, false), ("null", true)] {
@@ -87,7 +86,7 @@ pub async fn an_edit_changes_only_the_payload_of_an_unclaimed_job(fixture: Fixtu
     let second = fixture.claim_one("q", "r").await;
     assert_eq!((&second.identity.id, second.identity.payload.as_str(), second.standing.attempts), (id, "2.50", 2));
     fixture
-        .report("q", &second, acta_core::store::JobUpdate::Step { name: "tax".into(), value: json("1") })
+        .report("q", &second, acta_core::interface::JobUpdate::Step { name: "tax".into(), value: json("1") })
         .await
         .unwrap();
     fixture.settle("q", &second, Outcome::Release).await.unwrap();
@@ -284,7 +283,7 @@ pub async fn an_unstarted_job_returns_its_units_to_a_window_once(fixture: Fixtur
     let jobs = fixture.claim("q", "r", 9).await;
     fixture.pass(5);
     for job in &jobs[1..] {
-        let claimant = acta_core::store::Claimant::fence(job.standing.fence);
+        let claimant = acta_core::interface::Claimant::fence(job.standing.fence);
         let release = Amendment::ReleaseUnstarted { claimant };
         assert_eq!(amend(&fixture, &job.identity.id, release.clone()).await.unwrap().state, State::Ready);
         assert!(amend(&fixture, &job.identity.id, release).await.is_err());

@@ -1,7 +1,8 @@
 //! Uploads and attachments.
 
-use acta_core::internal::sha256;
-use acta_core::store::{Action, Claimant, Dedup, Enqueued, FileStep, FileWrite, JobBatch, JobSpec, Outcome};
+use acta_core::interface::{Action, Claimant, Enqueued, FileStep, FileWrite, JobBatch, Outcome};
+use acta_core::model::{Dedup, JobSpec};
+use acta_core::value::sha256;
 use acta_core::{Attachment, AttachmentId, FileName, Job, JobId, Result};
 
 use crate::Fixture;

@@ -1,8 +1,8 @@
 //! Calls whose size is bounded however large the ledger is.
 
-use acta_core::StoreExt as _;
-use acta_core::store::{Action, Claim, ClaimAnswer, JobQuery, JobSpec, Outcome};
-use acta_core::{Json, Name, Result};
+use acta_core::interface::{Action, Claim, ClaimAnswer, JobQuery, Outcome};
+use acta_core::model::JobSpec;
+use acta_core::{Json, Name, Result, StoreExt as _};
 
 use crate::fixture::{Fixture, ids, json, label, namespace, new_job, with_key};
 use crate::spec;

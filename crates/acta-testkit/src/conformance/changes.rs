@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::job::FailureKind;
-use acta_core::store::{Action, Failure, Hold, Outcome};
+use acta_core::interface::{Action, Failure, Hold, Outcome};
+use acta_core::model::FailureKind;
 use acta_core::{Name, Namespace, Store};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;

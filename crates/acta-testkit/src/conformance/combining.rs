@@ -1,12 +1,9 @@
 //! Features that are used together.
 
 use acta_core::State::{Blocked, Cancelled, Failed, Ready, Succeeded, Waiting};
-use acta_core::StoreExt as _;
-use acta_core::explain::CauseCode;
-use acta_core::job::FailureKind;
-use acta_core::store::{Action, Amendment, Dedup, Failure, JobSpec, Outcome, Restart};
-use acta_core::workflow::{LinkStatus, Relation};
-use acta_core::{JobId, Name, OnDuplicate, Span};
+use acta_core::interface::{Action, Amendment, Failure, Outcome, Relation, Restart};
+use acta_core::model::{CauseCode, Dedup, FailureKind, JobSpec, LinkStatus};
+use acta_core::{JobId, Name, OnDuplicate, Span, StoreExt as _};
 
 use super::amending::amend;
 use crate::fixture::{Fixture, ids, json, label, namespace};
@@ -232,7 +229,7 @@ pub async fn a_failed_dependency_holds_the_lane_of_its_waiter(fixture: Fixture) 
     let diagnosis = fixture.store.diagnose(waiter.clone()).await.unwrap();
     assert_eq!(diagnosis.reason, CauseCode::WaitingForDependencies);
     assert!(diagnosis.advice.contains(&format!("{dependency} failed")), "{}", diagnosis.advice);
-    let findings = acta_core::checks::check_queues(fixture.store.as_ref(), Fixture::at(0), &|_| ()).await;
+    let findings = acta_core::admin::checks::check_queues(fixture.store.as_ref(), Fixture::at(0), &|_| ()).await;
     assert_eq!(findings, Ok(Vec::new()));
     fixture.act("other", &dependency, Action::Restart).await.unwrap();
     for (path, id) in [("other", &dependency), ("q", &waiter), ("q", &behind)] {

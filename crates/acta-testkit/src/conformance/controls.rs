@@ -2,15 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::StoreExt as _;
-use acta_core::explain::CauseCode;
-use acta_core::history::EventKind;
-use acta_core::internal::timed_out;
-use acta_core::job::FailureKind;
-use acta_core::store::{
-    Action, Amendment, Claimant, Dedup, Enqueued, Failure, Hold, JobBatch, JobSpec, JobUpdate, Outcome, Restart,
+use acta_core::interface::{
+    Action, Amendment, Claimant, Enqueued, Failure, Hold, JobBatch, JobUpdate, Outcome, Restart,
 };
-use acta_core::{Definition, Error, Job, JobId, Name, OnDuplicate, Result, Span, State};
+use acta_core::model::{CauseCode, Dedup, EventKind, FailureKind, JobSpec};
+use acta_core::rules::timeouts::timed_out;
+use acta_core::{Definition, Error, Job, JobId, Name, OnDuplicate, Result, Span, State, StoreExt as _};
 
 use super::amending::amend;
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job};

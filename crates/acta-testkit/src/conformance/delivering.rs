@@ -1,9 +1,8 @@
 //! Deliveries from an outbox, and requests with an idempotency key.
 
-use acta_core::State;
-use acta_core::StoreExt as _;
-use acta_core::store::{Action, Delivered, JobBatch, JobSpec, RequestKey};
-use acta_core::{Error, Label, Name};
+use acta_core::interface::{Action, Delivered, JobBatch, RequestKey};
+use acta_core::model::JobSpec;
+use acta_core::{Error, Label, Name, State, StoreExt as _};
 
 use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
 use crate::spec;

@@ -1,11 +1,9 @@
 //! Jobs that run after others.
 
 use acta_core::State::{Blocked, Cancelled, Failed, Ready, Scheduled, Succeeded, Waiting};
-use acta_core::StoreExt as _;
-use acta_core::explain::CauseCode;
-use acta_core::store::{Action, Outcome};
-use acta_core::workflow::{LinkQuery, LinkStatus, MAX_DEPENDENCIES, Relation};
-use acta_core::{JobId, Json, Name, OnDuplicate};
+use acta_core::interface::{Action, LinkQuery, Outcome, Relation};
+use acta_core::model::{CauseCode, LinkStatus, MAX_DEPENDENCIES};
+use acta_core::{JobId, Json, Name, OnDuplicate, StoreExt as _};
 
 use crate::fixture::{Fixture, json, label, namespace};
 use crate::invariants::violations;

@@ -1,15 +1,12 @@
 //! The last value that a rule accepts, and the first that it does not.
 
 use acta_core::State::{Cancelled, Ready, Waiting};
-use acta_core::StoreExt as _;
-use acta_core::job::FailureKind;
-use acta_core::policy::MAX_PER_CALL;
-use acta_core::store::{
+use acta_core::interface::{
     Action, Amendment, Claim, Claimant, Failure, Heartbeats, Hold, JobUpdate, LeftOut, Outcome, SettleAnswer,
     Settlement, Wave,
 };
-use acta_core::workflow::{DEPENDENCIES_SIGNAL, MAX_DEPENDENCIES};
-use acta_core::{Error, JobId, Name, OnDuplicate};
+use acta_core::model::{DEPENDENCIES_SIGNAL, FailureKind, MAX_DEPENDENCIES, MAX_PER_CALL};
+use acta_core::{Error, JobId, Name, OnDuplicate, StoreExt as _};
 
 use super::amending::amend;
 use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job};

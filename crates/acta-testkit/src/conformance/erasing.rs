@@ -1,8 +1,7 @@
 //! Deleting finished jobs before their retention ends.
 
-use acta_core::StoreExt as _;
-use acta_core::store::{Action, Amendment, Amendments, JobUpdate};
-use acta_core::{JobId, State};
+use acta_core::interface::{Action, Amendment, Amendments, JobUpdate};
+use acta_core::{JobId, State, StoreExt as _};
 
 use super::amending::amend;
 use crate::fixture::{Fixture, in_lane, json, namespace, with_key};

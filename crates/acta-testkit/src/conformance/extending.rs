@@ -1,7 +1,7 @@
 //! The parts of the model that can grow: attributes, settings, record pages and causes.
 
-use acta_core::explain::CauseCode;
-use acta_core::store::{Action, Delivered, JobBatch, JobQuery, JobSpec, Record, RecordKind, RecordQuery};
+use acta_core::interface::{Action, Delivered, JobBatch, JobQuery, Record, RecordKind, RecordQuery};
+use acta_core::model::{CauseCode, JobSpec};
 use acta_core::{JobId, QueueConfig, QueueSettings, Span, Timestamp};
 
 use crate::fixture::{Fixture, json, label, namespace, new_job};

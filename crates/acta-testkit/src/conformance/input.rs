@@ -1,8 +1,8 @@
 //! Input is stored verbatim, or rejected with the location of the error.
 
-use acta_core::StoreExt as _;
-use acta_core::store::{JobFilter, JobSpec, QueueFilter};
-use acta_core::{Backoff, Definition, Item, Json, Label, Name, Namespace, Span, State};
+use acta_core::interface::{JobFilter, QueueFilter};
+use acta_core::model::JobSpec;
+use acta_core::{Backoff, Definition, Item, Json, Label, Name, Namespace, Span, State, StoreExt as _};
 
 use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
 use crate::spec;
@@ -32,7 +32,7 @@ pub async fn payloads_are_preserved_byte_for_byte(fixture: Fixture) {
         assert_eq!(fixture.found(&id).await.job.identity.payload.as_str(), text);
         let item = serde_json::to_string(&fixture.item(&id).await).unwrap();
         assert!(item.contains(&format!("\"payload\":{text},")));
-        let outcome = acta_core::store::Outcome::Succeeded(Some(json(text)));
+        let outcome = acta_core::interface::Outcome::Succeeded(Some(json(text)));
         fixture.settle(Q, &job, outcome).await.unwrap();
         assert_eq!(fixture.item(&id).await.output.unwrap().as_str(), text);
     }
@@ -106,7 +106,7 @@ pub async fn names_that_differ_by_case_are_refused(fixture: Fixture) {
         let refusal = fixture.try_add(path, vec![new_job()]).await.unwrap_err();
         assert!(refusal.is_invalid(), "{refusal}");
         assert_eq!(refusal.hint().as_deref(), Some("write \"jobs/Mail\""));
-        let claim = acta_core::store::Claim::one(namespace(path), label("r"));
+        let claim = acta_core::interface::Claim::one(namespace(path), label("r"));
         assert!(fixture.store.claim(claim).await.unwrap_err().is_invalid());
         let filter = JobFilter { namespace: Some(namespace(path)), ..JobFilter::default() };
         assert!(fixture.store.search(filter.into()).await.unwrap_err().is_invalid());

@@ -1,9 +1,8 @@
 //! Deduplication keys.
 
-use acta_core::StoreExt as _;
-use acta_core::job::FailureKind;
-use acta_core::store::{Action, Dedup, Failure, JobSpec, Outcome};
-use acta_core::{Name, State};
+use acta_core::interface::{Action, Failure, Outcome};
+use acta_core::model::{Dedup, FailureKind, JobSpec};
+use acta_core::{Name, State, StoreExt as _};
 
 use crate::fixture::{Fixture, json, label, namespace, new_job, with_key};
 use crate::spec;
@@ -80,7 +79,7 @@ pub async fn key_expires_with_the_tombstone(fixture: Fixture) {
         }
     }
     fixture.pass(1);
-    fixture.store.recover(namespace("transactions/expired"), acta_core::store::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("transactions/expired"), acta_core::interface::Contact::unbroken()).await.unwrap();
     let add = async |key: &str| {
         let path = format!("transactions/{key}");
         fixture.try_add(&path, vec![with_key(key)]).await.unwrap().remove(0)

@@ -1,8 +1,8 @@
 //! Concurrency and rate limits.
 
-use acta_core::StoreExt as _;
-use acta_core::store::{Claim, ClaimOutcome, EmptyReason, JobSpec};
-use acta_core::{JobId, Name, Timestamp};
+use acta_core::interface::{Claim, ClaimOutcome, EmptyReason};
+use acta_core::model::JobSpec;
+use acta_core::{JobId, Name, StoreExt as _, Timestamp};
 
 use crate::fixture::{Fixture, START, ids, json, label, namespace, new_job};
 use crate::spec;

@@ -1,7 +1,7 @@
 //! Claim order: positions, lanes and priorities.
 
-use acta_core::job::FailureKind;
-use acta_core::store::{Action, Claim, EmptyReason, Failure, LaneFilter, Outcome};
+use acta_core::interface::{Action, Claim, EmptyReason, Failure, LaneFilter, Outcome};
+use acta_core::model::FailureKind;
 use acta_core::{Backoff, JobId, Span, State};
 
 use crate::fixture::{Fixture, ids, in_lane, label, namespace, new_job};

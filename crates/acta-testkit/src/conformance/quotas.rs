@@ -1,7 +1,7 @@
 //! Windows, costs, holds and shared limits, and the cap on a backlog.
 
-use acta_core::store::{Claim, Claimant, JobBatch, JobSpec};
-use acta_core::workflow::Spawn;
+use acta_core::interface::{Claim, Claimant, JobBatch, Spawn};
+use acta_core::model::JobSpec;
 use acta_core::{Name, OnDuplicate, Timestamp};
 
 use crate::fixture::{Fixture, ids, json, label, namespace, new_job, with_key};

@@ -1,7 +1,7 @@
 //! The reason of an empty claim is true. Drains and scripts stop when it is `held`.
 
 use acta_core::QueueConfig;
-use acta_core::store::{Action, EmptyReason, Hold};
+use acta_core::interface::{Action, EmptyReason, Hold};
 
 use crate::fixture::{Fixture, in_lane, label, namespace, new_job};
 use crate::spec;

@@ -1,7 +1,8 @@
 //! Changes of retention.
 
-use acta_core::internal::{request_key, sha256};
-use acta_core::store::{Action, Amendment, Amendments, Delivered, JobSpec, Outcome};
+use acta_core::interface::{Action, Amendment, Amendments, Delivered, Outcome};
+use acta_core::model::{JobSpec, request_key};
+use acta_core::value::sha256;
 use acta_core::{Definition, JobId, Name, QueueSettings, Span, State};
 
 use crate::fixture::{Fixture, json, namespace, new_job, set_defaults, with_key};

@@ -1,9 +1,8 @@
 //! The demand of a queue.
 
 use acta_core::Name;
-use acta_core::job::FailureKind;
-use acta_core::store::{Action, Failure, Hold, JobSpec, Outcome};
-use acta_core::workflow::wait_for_children;
+use acta_core::interface::{Action, Failure, Hold, Outcome, wait_for_children};
+use acta_core::model::{FailureKind, JobSpec};
 
 use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job};
 use crate::spec;

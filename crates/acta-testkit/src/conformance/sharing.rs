@@ -1,9 +1,8 @@
 //! Limits that several queues share.
 
-use acta_core::StoreExt as _;
-use acta_core::explain::CauseCode;
-use acta_core::store::{Claim, EmptyReason, Hold};
-use acta_core::{Name, Namespace, State};
+use acta_core::interface::{Claim, EmptyReason, Hold};
+use acta_core::model::CauseCode;
+use acta_core::{Name, Namespace, State, StoreExt as _};
 
 use crate::fixture::{Fixture, in_lane, json, label, namespace, new_job};
 use crate::spec;

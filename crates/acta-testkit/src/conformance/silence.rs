@@ -1,10 +1,9 @@
 //! When one of Acta's workers loses its claims, and what that costs their jobs.
 
-use acta_core::StoreExt as _;
-use acta_core::history::EndReason;
-use acta_core::internal::{Holder, HolderId, timed_out};
-use acta_core::store::{Action, Amendment, Amendments, Claim, ClaimOptions, ClaimOutcome, Contact, Outcome};
-use acta_core::{Job, Span, State};
+use acta_core::interface::{Action, Amendment, Amendments, Claim, ClaimOptions, ClaimOutcome, Contact, Outcome};
+use acta_core::model::{EndReason, Holder, HolderId};
+use acta_core::rules::timeouts::timed_out;
+use acta_core::{Job, Span, State, StoreExt as _};
 
 use crate::fixture::{Fixture, label, namespace, new_job};
 

@@ -1,11 +1,9 @@
 //! The breaker, and jobs that run apart.
 
-use acta_core::StoreExt as _;
-use acta_core::explain::{CauseCode, Suspension};
-use acta_core::internal::gate::Gate;
-use acta_core::job::FailureKind;
-use acta_core::store::{Claim, EmptyReason, Failure, Hold, JobSpec, Outcome, Record, RecordKind};
-use acta_core::{Job, JobId, Name, Span, State};
+use acta_core::interface::{Claim, EmptyReason, Failure, Hold, Outcome, Record, RecordKind};
+use acta_core::model::gate::Gate;
+use acta_core::model::{CauseCode, FailureKind, JobSpec, Suspension};
+use acta_core::{Job, JobId, Name, Span, State, StoreExt as _};
 
 use crate::fixture::{Fixture, ids, in_lane, label, namespace, new_job};
 use crate::invariants::violations;

@@ -1,10 +1,9 @@
 //! The recorded times of claims and steps, and waits that are resolved from only a few steps.
 
-use acta_core::StoreExt as _;
-use acta_core::internal::life::{EntryTimes, LifeParts, StepTimes};
-use acta_core::internal::{Excerpt, SavedSteps, WaitAnswer, WaitCall, WaitQuestion, resolve};
-use acta_core::store::{Action, Claimant, Hold, JobUpdate, Outcome, Report};
-use acta_core::{Clock as _, Job, Name};
+use acta_core::interface::{Action, Claimant, Hold, JobUpdate, LifeParts, Outcome, Report};
+use acta_core::model::{EntryTimes, StepTimes};
+use acta_core::rules::waits::{Excerpt, SavedSteps, WaitAnswer, WaitCall, WaitQuestion, resolve};
+use acta_core::{Clock as _, Job, Name, StoreExt as _};
 
 use crate::fixture::{Fixture, in_lane, json, label, namespace};
 use crate::spec;

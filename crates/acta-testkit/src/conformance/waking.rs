@@ -1,10 +1,9 @@
 //! What wakes a job that has several waits, and one that sleeps.
 
 use acta_core::State::{Ready, Waiting};
-use acta_core::StoreExt as _;
-use acta_core::internal::waits::{ANY_SIGNAL, ANY_SIGNAL_OR_CHILDREN, woken_note};
-use acta_core::store::{Action, JobUpdate, Outcome};
-use acta_core::{JobId, Name, Timestamp};
+use acta_core::interface::{Action, JobUpdate, Outcome};
+use acta_core::model::waits::{ANY_SIGNAL, ANY_SIGNAL_OR_CHILDREN, woken_note};
+use acta_core::{JobId, Name, StoreExt as _, Timestamp};
 
 use crate::fixture::{Fixture, json, new_job};
 use crate::workflows::plain;

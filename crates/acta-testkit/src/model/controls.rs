@@ -1,6 +1,6 @@
 //! The model's steps for timeouts, debouncing, amendments, held lanes, turns and the breaker.
 
-use acta_core::store::{Amendment, Amendments, JobBatch, Restart};
+use acta_core::interface::{Amendment, Amendments, JobBatch, Restart};
 use acta_core::{OnDuplicate, OnLaneFailure, Store};
 
 use super::generators::{JobShape, PATHS, Pick};

@@ -1,8 +1,8 @@
 //! Claims by Acta's own workers, and what callers know of outages.
 
 use acta_core::Clock as _;
-use acta_core::internal::{Holder, HolderId};
-use acta_core::store::{ClaimOptions, Contact};
+use acta_core::interface::{ClaimOptions, Contact};
+use acta_core::model::{Holder, HolderId};
 
 use crate::fixture::Fixture;
 

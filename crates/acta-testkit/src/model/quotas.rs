@@ -1,6 +1,6 @@
 //! The model's steps for shared limits, windows, costs, holds, the backlog's cap and failure notices.
 
-use acta_core::store::JobBatch;
+use acta_core::interface::JobBatch;
 use serde_json::json;
 
 use super::generators::{JobShape, PATHS};

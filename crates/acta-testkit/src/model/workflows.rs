@@ -1,10 +1,8 @@
 //! The model's steps for dependencies and children.
 
-use acta_core::State;
-use acta_core::StoreExt as _;
-use acta_core::store::{Action, Hold, JobSpec, LaneFilter, Outcome};
-use acta_core::workflow::{LinkQuery, Relation, wait_for_children};
-use acta_core::{JobId, Store};
+use acta_core::interface::{Action, Hold, LaneFilter, LinkQuery, Outcome, Relation, wait_for_children};
+use acta_core::model::JobSpec;
+use acta_core::{JobId, State, Store, StoreExt as _};
 
 use super::generators::{JobShape, PATHS, Pick};
 use super::{jobs_of, new_job, now, picked};
@@ -81,7 +79,7 @@ pub(super) async fn finish(fixture: &Fixture) -> String {
                     .await
                     .unwrap();
             }
-            has_moved |= store.recover(namespace(path), acta_core::store::Contact::unbroken()).await.unwrap() > 0;
+            has_moved |= store.recover(namespace(path), acta_core::interface::Contact::unbroken()).await.unwrap() > 0;
             for job in fixture.claim(path, "last", 100).await {
                 fixture.settle(path, &job, Outcome::Succeeded(None)).await.unwrap();
                 has_moved = true;

@@ -2,13 +2,13 @@
 
 use std::fmt::Write as _;
 
-use acta_core::StoreExt as _;
-use acta_core::internal::{Deadline, Excerpt, WaitCall, WaitQuestion};
-use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, EmptyReason, JobQuery, JobSpec, JobUpdate, LaneFilter, Outcome, QueueFilter,
+use acta_core::interface::{
+    Action, Claim, ClaimOutcome, Claimant, EmptyReason, JobQuery, JobUpdate, LaneFilter, Outcome, QueueFilter,
     Settlement, Wave,
 };
-use acta_core::{Job, Name, Random as _, Seeded, State};
+use acta_core::model::JobSpec;
+use acta_core::rules::waits::{Deadline, Excerpt, WaitCall, WaitQuestion};
+use acta_core::{Job, Name, Random as _, Seeded, State, StoreExt as _};
 
 use super::Rig;
 use crate::fixture::{Fixture, ids, in_lane, json, label, namespace, new_job, with_key};
@@ -53,7 +53,7 @@ pub async fn held_back_jobs_are_parked_and_unparked_in_rounds(rig: &mut Rig, siz
     let exchange = async |fixture: &Fixture| {
         fixture
             .store
-            .exchange(Some(successes(&held[..1])), asking_why(), acta_core::store::ClaimOptions::default())
+            .exchange(Some(successes(&held[..1])), asking_why(), acta_core::interface::ClaimOptions::default())
             .await
             .unwrap()
     };
@@ -71,7 +71,7 @@ pub async fn held_back_jobs_are_parked_and_unparked_in_rounds(rig: &mut Rig, siz
     let (_, answer) = rig
         .fixture
         .store
-        .exchange(Some(successes(&[])), asking_why(), acta_core::store::ClaimOptions::default())
+        .exchange(Some(successes(&[])), asking_why(), acta_core::interface::ClaimOptions::default())
         .await
         .unwrap();
     assert!(matches!(answer.outcome, ClaimOutcome::Nothing(_)), "running jobs wait for no more rounds: {answer:?}");
@@ -129,7 +129,7 @@ pub async fn nothing_reads_the_history_or_the_backlog(rig: &mut Rig, size: usize
     fixture.add("q", vec![named("other", new_job()); size]).await;
     fixture.add("q", vec![named("other", spec! { run_at: Some(Fixture::at(400 * 86_400)), ..new_job() }); size]).await;
     let by_name = || Claim { names: Some(vec![Name::trusted("own")]), count: 10, ..Claim::one(queue(), label("r")) };
-    fixture.store.recover(queue(), acta_core::store::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
     rig.tidy().await;
 
     rig.measure("an enqueue", async |fixture| fixture.add("q", vec![named("own", new_job()); 10]).await).await;
@@ -142,7 +142,7 @@ pub async fn nothing_reads_the_history_or_the_backlog(rig: &mut Rig, size: usize
     rig.measure("removing it", async |fixture| fixture.configure("q", "{}").await).await;
     rig.measure("idle maintenance", async |fixture| {
         assert_eq!(fixture.store.due_queues(None).await.unwrap(), []);
-        fixture.store.recover(queue(), acta_core::store::Contact::unbroken()).await.unwrap();
+        fixture.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
     })
     .await;
     rig.measure("an overview", async |fixture| {

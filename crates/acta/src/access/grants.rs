@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use acta_core::internal::failure_queue;
+use acta_core::model::failure_queue;
 use acta_core::{Error, Namespace, Result};
 use serde::{Deserialize, Serialize};
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta_core::internal::{follower, set_follower};
+use acta_core::interface::{Found, RecordKind};
+use acta_core::model::{JobSpec, follower, set_follower};
 use acta_core::rules::files::UPLOAD_MS;
-use acta_core::store::{Found, JobSpec, RecordKind};
 use acta_core::{AttachmentId, Error, Label, Namespace, Result};
 
 use super::grants::{Right, Scope};

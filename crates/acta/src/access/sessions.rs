@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
 use acta_core::{Error, Label, Name, Result, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 

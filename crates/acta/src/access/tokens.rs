@@ -1,7 +1,7 @@
 //! Access tokens. The ledger keeps only their SHA-256, which is enough for 256 random bits.
 
 use crate::Ledger;
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
 use acta_core::{Error, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -86,8 +86,7 @@ impl Token {
     /// The queues on which the token has a right; `None` means all queues.
     pub fn queues_with(&self, right: Right) -> Option<Vec<Namespace>> {
         let named = self.queues.iter().chain(self.grants.iter().flat_map(|grant| &grant.queue));
-        let named =
-            named.flat_map(|queue| [Ok(queue.clone()), acta_core::internal::failure_queue::of(queue)]).flatten();
+        let named = named.flat_map(|queue| [Ok(queue.clone()), acta_core::model::failure_queue::of(queue)]).flatten();
         (!self.allows(right, Scope::AllQueues))
             .then(|| named.filter(|queue| self.allows(right, Scope::Queue(queue))).collect())
     }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use acta_core::internal::life::Period;
-use acta_core::internal::steps::{CallId, StepName};
-use acta_core::internal::{FailedTry, LateStart, SavedCall, SavedFailure, SavedSteps, WaitQuestion, resolve};
-use acta_core::job::FailureKind;
-use acta_core::store::{Failure, Outcome};
+use acta_core::interface::{Failure, Outcome};
+use acta_core::model::steps::{CallId, StepName};
+use acta_core::model::{FailureKind, Period};
+use acta_core::rules::journal::{LateStart, SavedCall, SavedFailure};
+use acta_core::rules::waits::{FailedTry, SavedSteps, WaitQuestion, resolve};
 use acta_core::{Backoff, Json, Span};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;

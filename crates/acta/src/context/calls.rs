@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta_core::internal::SavedCall;
-use acta_core::internal::steps::CallId;
+use acta_core::model::steps::CallId;
+use acta_core::rules::journal::SavedCall;
 
 use super::polls::Ended;
 

@@ -1,10 +1,10 @@
 //! A handler's children and dependencies.
 
 use acta_core::Json;
-use acta_core::internal::steps::{CallId, StepName};
-use acta_core::internal::{Outcomes, OutcomesNote, WaitQuestion};
-use acta_core::store::{Claimant, JobBatch};
-use acta_core::workflow::{ChildCounts, LinkQuery, Relation, SPAWN_PREFIX, Spawn, Spawned};
+use acta_core::interface::{Claimant, JobBatch, LinkQuery, Relation, Spawn, Spawned};
+use acta_core::model::steps::{CallId, StepName};
+use acta_core::model::{ChildCounts, SPAWN_PREFIX};
+use acta_core::rules::waits::{Outcomes, OutcomesNote, WaitQuestion};
 
 use super::call::StepOptions;
 use super::journal::Unsaved;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use acta_core::Result;
-use acta_core::internal::{Excerpt, TentativeStep, WaitAnswer, WaitQuestion};
+use acta_core::rules::waits::{Excerpt, TentativeStep, WaitAnswer, WaitQuestion};
 use tokio::time::Instant;
 
 use super::Context;

@@ -1,8 +1,8 @@
 //! What the journal adds to the outcome that a handler has returned.
 
-use acta_core::internal::FailureOrigin;
-use acta_core::store::{Failure, Outcome};
-use acta_store::internal::TransactionFault;
+use acta_core::interface::{Failure, Outcome};
+use acta_core::rules::conclusion::FailureOrigin;
+use acta_store::TransactionFault;
 
 use super::Context;
 use crate::JobError;

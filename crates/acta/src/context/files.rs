@@ -1,6 +1,6 @@
 //! A handler's files.
 
-use acta_core::store::Claimant;
+use acta_core::interface::Claimant;
 use acta_core::{Error, FileName, Result};
 
 use super::Context;

@@ -3,11 +3,12 @@
 use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use acta_core::internal::life::Period;
-use acta_core::internal::steps::StepName;
-use acta_core::internal::{Replay, SavedSteps};
-use acta_core::store::{Failure, JobUpdate, Outcome};
-use acta_core::worker::StopReason;
+use acta_core::interface::{Failure, JobUpdate, Outcome};
+use acta_core::loops::worker::StopReason;
+use acta_core::model::Period;
+use acta_core::model::steps::StepName;
+use acta_core::rules::journal::Replay;
+use acta_core::rules::waits::SavedSteps;
 use acta_core::{Error, Json};
 
 use super::calls::Calls;

@@ -30,10 +30,12 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use acta_core::internal::life::Period;
-use acta_core::internal::{FailureOrigin, Plan, SavedSteps, StopCause, conclude};
-use acta_core::store::{Claimant, JobUpdate, Outcome, Report, Reported};
-use acta_core::worker::StopReason;
+use acta_core::interface::{Claimant, JobUpdate, Outcome, Report, Reported};
+use acta_core::loops::worker::StopReason;
+use acta_core::model::Period;
+use acta_core::rules::conclusion::{FailureOrigin, StopCause, conclude};
+use acta_core::rules::plan::Plan;
+use acta_core::rules::waits::SavedSteps;
 use acta_core::{Clock, FailedJob, JobId, Name, Namespace, Result, Span, Store, Timestamp, Traceparent};
 use tokio::sync::{Notify, OnceCell, watch};
 use tokio::time::{Instant, sleep, timeout};

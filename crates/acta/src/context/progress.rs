@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use acta_core::internal::{PendingWait, TentativeStep};
-use acta_core::store::Outcome;
+use acta_core::interface::Outcome;
+use acta_core::rules::waits::{PendingWait, TentativeStep};
 use tokio::sync::{Notify, watch};
 
 use super::Context;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use acta_core::internal::steps::StepName;
-use acta_core::internal::{LateStart, Overtaken};
+use acta_core::model::steps::StepName;
+use acta_core::rules::journal::{LateStart, Overtaken};
 use acta_core::{Json, Span};
 use tokio::time::Instant;
 

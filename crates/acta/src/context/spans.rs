@@ -1,7 +1,7 @@
 //! The spans of steps and waits. `tracing-opentelemetry` reads the fields that start with `otel.`.
 
-use acta_core::internal::{WaitAnswer, WaitQuestion};
-use acta_core::store::Outcome;
+use acta_core::interface::Outcome;
+use acta_core::rules::waits::{WaitAnswer, WaitQuestion};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 

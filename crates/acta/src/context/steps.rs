@@ -3,8 +3,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use acta_core::internal::WaitQuestion;
-use acta_core::internal::steps::CallId;
+use acta_core::model::steps::CallId;
+use acta_core::rules::waits::WaitQuestion;
 use acta_core::{Backoff, Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -2,9 +2,10 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use acta_core::internal::{Plan, RunFacts, StopCause};
-use acta_core::store::Outcome;
-use acta_core::worker::StopReason;
+use acta_core::interface::Outcome;
+use acta_core::loops::worker::StopReason;
+use acta_core::rules::conclusion::{RunFacts, StopCause};
+use acta_core::rules::plan::Plan;
 use tokio::sync::Notify;
 
 use crate::stop_signals;

@@ -3,11 +3,11 @@
 use std::pin::pin;
 use std::sync::Mutex;
 
-use acta_core::internal::steps::StepName;
-use acta_core::internal::{SavedSteps, TentativeStep, WaitQuestion, resolve};
+use acta_core::model::steps::StepName;
+use acta_core::rules::waits::{SavedSteps, TentativeStep, WaitQuestion, resolve};
 use acta_core::{Error, Json, Result};
 use acta_store::Opened;
-use acta_store::internal::{CANCELLED, CallerStep, StepAction, StepConnection, TransactionFault};
+use acta_store::{CANCELLED, CallerStep, StepAction, StepConnection, TransactionFault};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,9 +1,9 @@
 //! The names and the saved values of steps.
 
-use acta_core::internal::UNSTORABLE;
-use acta_core::internal::steps::{AGAIN_PREFIX, MAX_NAME, StepName};
-use acta_core::job::FailureKind;
-use acta_core::store::Failure;
+use acta_core::interface::Failure;
+use acta_core::model::FailureKind;
+use acta_core::model::steps::{AGAIN_PREFIX, MAX_NAME, StepName};
+use acta_core::rules::plan::UNSTORABLE;
 use acta_core::{Error, Json};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -3,9 +3,11 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use acta_core::internal::steps::StepName;
-use acta_core::internal::{Deadline, PendingWait, WaitAnswer, WaitCall, WaitQuestion, ended_wait, resolve, suspension};
-use acta_core::store::{Claimant, Outcome};
+use acta_core::interface::{Claimant, Outcome};
+use acta_core::model::steps::StepName;
+use acta_core::rules::waits::{
+    Deadline, PendingWait, WaitAnswer, WaitCall, WaitQuestion, ended_wait, resolve, suspension,
+};
 use acta_core::{Json, Name, Span, Timestamp};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

@@ -2,14 +2,12 @@
 
 use std::borrow::Cow;
 
-use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
-use acta_core::internal::envelope::{Envelope, MEMBER, is_encrypted};
-use acta_core::internal::steps::StepName;
-use acta_core::job::FailureKind;
-use acta_core::store::{Action, Amendment, Failure, JobSpec, JobUpdate, Outcome, Restart};
+use acta_core::interface::{Action, Amendment, Failure, Interruption, JobUpdate, Outcome, Restart};
+use acta_core::model::steps::StepName;
+use acta_core::model::{EndReason, FailureKind, JobSpec};
+use acta_core::value::envelope::{Envelope, MEMBER, is_encrypted};
 use acta_core::{Error, Job, JobId, Json, Result, Span, Timestamp};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 use indexmap::IndexMap;
 use serde_json::value::RawValue;
 

@@ -3,7 +3,7 @@
 //! Equal values in one scope get equal envelopes, so the ledger still recognises duplicates and repeats by their digests.
 
 use acta_core::Json;
-use acta_core::internal::hex;
+use acta_core::value::hex;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};

@@ -6,8 +6,8 @@ mod readable;
 
 use std::sync::Arc;
 
-use acta_core::internal::envelope::{Envelope, MEMBER};
-use acta_core::store::JobSpec;
+use acta_core::model::JobSpec;
+use acta_core::value::envelope::{Envelope, MEMBER};
 use acta_core::{Error, Json, Namespace, Result};
 
 use crate::{Context, Middleware, NextBatch};
@@ -219,7 +219,7 @@ mod tests {
             return;
         }
         let has_key = std::env::var(keys).is_ok_and(|keys| keys == KEY);
-        let ledger = crate::Ledger::over(acta_store::internal::memory_store(Arc::new(acta_core::SystemClock)));
+        let ledger = crate::Ledger::over(acta_store::memory_store(Arc::new(acta_core::SystemClock)));
         let mut payload = Json::new("1").unwrap();
         let outcome = ledger.encryption().encrypt_payload(&mut payload);
         assert_eq!((outcome.is_ok(), Envelope::of(&payload).is_some()), (has_key, has_key));

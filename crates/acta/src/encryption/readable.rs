@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::envelope::MEMBER;
+use acta_core::value::envelope::MEMBER;
 use acta_core::{Error, Result};
 use indexmap::IndexMap;
 use serde_json::Value;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::store::{JobBatch, JobSpec};
+use acta_core::interface::JobBatch;
+use acta_core::model::JobSpec;
 use acta_core::{Definition, Error, Namespace, Result};
 
 use super::job::{Job, definition_of, namespace_of};

@@ -3,7 +3,8 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use acta_core::store::{Dedup, Enqueued, JobSpec};
+use acta_core::interface::Enqueued;
+use acta_core::model::{Dedup, JobSpec};
 use acta_core::{Backoff, JobId, Json, Label, Name, OnDuplicate, Result, Span, Timestamp, Traceparent};
 
 use super::job::{Job, name_of, namespace_of};

@@ -7,7 +7,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::Outcome;
+use acta_core::interface::Outcome;
 use acta_core::{Error, Result};
 use serde::Serialize;
 

@@ -6,12 +6,10 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::StoreExt as _;
-use acta_core::history::EndReason;
-use acta_core::internal::{Interruption, Plan};
-use acta_core::job::FailureKind;
-use acta_core::store::{Failure, Outcome};
-use acta_core::{Definition, Error, Json, Result, State};
+use acta_core::interface::{Failure, Interruption, Outcome};
+use acta_core::model::{EndReason, FailureKind};
+use acta_core::rules::plan::Plan;
+use acta_core::{Definition, Error, Json, Result, State, StoreExt as _};
 use serde::Serialize;
 
 use crate::context::polls;
@@ -138,7 +136,7 @@ async fn within<T>(timeout: Option<Duration>, mut running: Next<T>, jobs: &[Cont
     for job in jobs {
         job.time_out(lost_time);
     }
-    Err(acta_core::internal::timed_out())
+    Err(acta_core::rules::timeouts::timed_out())
 }
 
 /// The outcome of a handler that has written `success` in its own transaction. The worker reports that success only if

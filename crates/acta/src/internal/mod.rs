@@ -16,6 +16,7 @@ pub use crate::encryption::{misfit, undecrypted};
 pub use crate::freezes::FreezeWatch;
 pub use crate::identity::ledger_id;
 pub use crate::maintenance::admission;
+pub use crate::observed::Observed;
 pub use crate::ops::alerts::notifications;
 pub use crate::ops::caller_ops::CallerOps;
 pub use crate::ops::claims::ahead::Obstacle;
@@ -31,12 +32,12 @@ pub use crate::ops::replacing::{CHOOSE_STEPS, Cell, GIVE_DATE_ORDER, GIVE_DECIMA
 pub use crate::schema::Schema;
 pub use crate::signs::private_folders;
 pub use crate::stop_signals::{listen as record_stop_signals, was_sent as was_sent_stop_signal};
-pub use acta_core::internal::sha256;
+pub use acta_core::value::sha256;
 use acta_core::{Error, Result};
 
 /// `N` bytes from the operating system's generator, in hexadecimal.
 pub fn random_hex<const N: usize>() -> Result<String> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|error| Error::misconfigured("the random generator", error.to_string()))?;
-    Ok(acta_core::internal::hex(&bytes))
+    Ok(acta_core::value::hex(&bytes))
 }

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
 use acta_core::{Result, Timestamp};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};

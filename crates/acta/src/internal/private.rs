@@ -7,11 +7,11 @@ use std::future::pending;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use acta_core::internal::HolderId;
+use acta_core::model::HolderId;
 use acta_core::{Error, Result, SystemClock};
 use acta_store::Address;
-use acta_store::internal::health::Health;
-use acta_store::internal::private::PrivateStore;
+use acta_store::health::Health;
+use acta_store::private::PrivateStore;
 use futures_util::FutureExt;
 use futures_util::future::select;
 use tokio::sync::{Notify, OnceCell};

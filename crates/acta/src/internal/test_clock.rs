@@ -28,7 +28,7 @@ impl TestClock {
 pub async fn catch_up(ledger: &Ledger) -> Result<Option<Timestamp>> {
     Scheduler::new(ledger).with_stored().tick().await?;
     for queue in ledger.store().due_queues(None).await? {
-        ledger.store().recover(queue?, acta_core::store::Contact::unbroken()).await?;
+        ledger.store().recover(queue?, acta_core::interface::Contact::unbroken()).await?;
     }
     ledger.follow_links().await?;
     ledger.deliver_failures(None, std::time::Duration::from_secs(1)).await?;

@@ -6,10 +6,10 @@ use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acta_core::policy::{WORKER_LOST, WORKER_PAUSE};
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
+use acta_core::model::{WORKER_LOST, WORKER_PAUSE};
 use acta_core::{Error, Format, Process, Result};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -41,7 +41,7 @@ impl Admission {
 
     fn process(&self) -> Process {
         let (mut process, roles) = (Process::default(), self.roles());
-        (process.host, process.pid) = (acta_store::internal::host_name(), std::process::id());
+        (process.host, process.pid) = (acta_store::host_name(), std::process::id());
         (process.release, process.format) = (env!("CARGO_PKG_VERSION").into(), Format::CURRENT);
         process.roles = roles.keys().take(MAX_ROLES).cloned().collect();
         process.roles.extend((roles.len() > MAX_ROLES).then(|| format!("{} more", roles.len() - MAX_ROLES)));

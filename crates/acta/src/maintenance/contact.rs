@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use acta_core::internal::{Holder, HolderId};
-use acta_core::store::{ClaimOptions, Contact};
+use acta_core::interface::{ClaimOptions, Contact};
+use acta_core::model::{Holder, HolderId};
 use acta_core::{Namespace, Result, Timestamp};
 
 use crate::Ledger;

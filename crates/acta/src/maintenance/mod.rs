@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use acta_core::{Definition, Namespace, Random, Result, Seeded, Store};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use acta_core::policy::MAX_PER_CALL;
-use acta_core::store::QueueFilter;
+use acta_core::interface::QueueFilter;
+use acta_core::model::MAX_PER_CALL;
 use acta_core::{Namespace, Result, Store};
 use tokio::time::{Instant, sleep};
 

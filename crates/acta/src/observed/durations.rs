@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use acta_core::store::{Outcome, Wave};
+use acta_core::interface::{Outcome, Wave};
 use acta_core::{Job, JobId, Namespace, Timestamp};
 
 use super::labels;

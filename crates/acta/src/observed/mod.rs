@@ -11,11 +11,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use acta_core::job::FailureKind;
+use acta_core::model::FailureKind;
 #[allow(clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
-use acta_core::{
-    explain::*, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
-};
+use acta_core::{forward_store, interface::*, model::*, value::*};
 use tracing::Instrument as _;
 
 use durations::Durations;

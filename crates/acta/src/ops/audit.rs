@@ -1,6 +1,6 @@
 //! Who did what and why, for actions that appear in no job's history.
 
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
 use acta_core::{Error, Label, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -5,9 +5,8 @@
 //!
 //! A public method that one of them calls on its ledger runs with all rights, so check before calling it.
 
-use acta_core::StoreExt as _;
-use acta_core::store::{Claimant, Found};
-use acta_core::{JobId, Label, Namespace, Result};
+use acta_core::interface::{Claimant, Found};
+use acta_core::{JobId, Label, Namespace, Result, StoreExt as _};
 
 use super::Queue;
 use super::claims::timed_out_holder;

@@ -2,8 +2,7 @@
 
 use std::collections::HashSet;
 
-use acta_core::explain::{CauseCode, Diagnosis, Suspension};
-use acta_core::limit::LimitUsage;
+use acta_core::model::{CauseCode, Diagnosis, LimitUsage, Suspension};
 use acta_core::{JobId, Namespace, Result};
 
 use super::{CallerOps, LimitView, QueueSummary, SummaryOptions};

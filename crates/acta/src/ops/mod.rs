@@ -28,10 +28,10 @@ pub(crate) mod replacing;
 mod storage;
 pub(crate) mod workflows;
 
-pub use acta_core::explain::{Cause, CauseCode, Diagnosis, Suspension};
-pub use acta_core::store::{Action, Amendment, JobQuery, JobSpec, Restart};
-pub use acta_core::trend::{Measures, Trend, TrendMinute};
-pub use acta_core::workflow::{ChildCounts, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
+pub use acta_core::interface::{Action, Amendment, JobQuery, LinkQuery, Relation, Restart, Spawn, Spawned};
+pub use acta_core::model::{
+    Cause, CauseCode, ChildCounts, Diagnosis, JobSpec, LinkStatus, Measures, Suspension, Trend, TrendMinute,
+};
 pub use acta_core::{Attachment, AttachmentId, FileName, Handled};
 pub use alerts::{Alert, AlertKind, RecentAttempts};
 pub(crate) use audit::Author;

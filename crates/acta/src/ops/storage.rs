@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use acta_core::store::{self, Finding, Openness, QueueFilter};
-use acta_core::{Error, Format, Process, Result, checks};
+use acta_core::admin::checks;
+use acta_core::interface::{Finding, Openness, QueueFilter};
+use acta_core::{Error, Format, Process, Result, admin};
 
 use crate::Ledger;
 use crate::maintenance::admission::PROCESSES;
@@ -108,7 +109,7 @@ impl Storage {
 
     /// Checks, without changing anything, that the ledger can be copied.
     pub async fn check_copy(&self) -> Result<()> {
-        store::check_copy_source(&**self.0.store(), self.0.clock().now()).await
+        admin::check_copy_source(&**self.0.store(), self.0.clock().now()).await
     }
 
     /// Moves everything into an empty ledger and makes this one read-only. `names` are the two addresses. Returns the
@@ -119,11 +120,11 @@ impl Storage {
         names: (&str, &str),
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<(usize, usize)> {
-        store::copy_with_progress(&**self.0.store(), &**target.store(), names, self.0.clock().now(), progress).await
+        admin::copy_with_progress(&**self.0.store(), &**target.store(), names, self.0.clock().now(), progress).await
     }
 
     /// Makes this ledger writable again after an unfinished copy. The target, if any, should be discarded.
     pub async fn abandon_copy(&self, target: Option<&Ledger>, names: (&str, &str)) -> Result<()> {
-        store::abandon_copy(&**self.0.store(), target.map(|target| &**target.store()), names).await
+        admin::abandon_copy(&**self.0.store(), target.map(|target| &**target.store()), names).await
     }
 }

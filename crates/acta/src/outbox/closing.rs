@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::relay::{Row, delivery_key};
-use acta_core::store::Delivered;
+use acta_core::interface::Delivered;
+use acta_core::loops::relay::{Row, delivery_key};
 use acta_core::{Label, Namespace, Result, Store};
 
 /// The deliveries to close in one queue, with their rows.

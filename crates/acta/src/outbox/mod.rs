@@ -18,7 +18,7 @@ mod source_relay;
 ))]
 mod stage;
 
-pub use acta_core::relay::{
+pub use acta_core::loops::relay::{
     DiscardAudit, Discarded, OutboxStats, PollResult, QuarantineFilter, Quarantined, Reason, RelayLease, Requeue, Row,
     Source,
 };

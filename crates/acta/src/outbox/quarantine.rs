@@ -1,7 +1,7 @@
 //! Operator actions on quarantined rows.
 
 use acta_core::Result;
-use acta_core::relay::{DiscardAudit, Quarantined, Requeue, Source, new_message};
+use acta_core::loops::relay::{DiscardAudit, Quarantined, Requeue, Source, new_message};
 use acta_store::random::system_random;
 
 use super::closing::{Closed, Closing};

@@ -4,9 +4,9 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::relay::{HOLD, IDLE, Pace, PollOutcome, Source, check_relay_lease};
+use acta_core::loops::relay::{HOLD, IDLE, Pace, PollOutcome, Source, check_relay_lease};
 use acta_core::{Result, Span};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

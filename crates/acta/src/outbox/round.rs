@@ -4,9 +4,11 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::time::Duration;
 
-use acta_core::internal::{Deliverable, Delivery, Polled, cut, take_followers};
-use acta_core::relay::{Cut, DiscardAudit, Reason, RejectionAction, Row, Source, after_refusal};
-use acta_core::store::Delivered;
+use acta_core::interface::Delivered;
+use acta_core::loops::relay::{
+    Cut, Deliverable, Delivery, DiscardAudit, Polled, Reason, RejectionAction, Row, Source, after_refusal, cut,
+    take_followers,
+};
 use acta_core::{Error, Random, Result, Seeded, Span, Store};
 use acta_store::failpoint::failpoint;
 use futures_util::future::join_all;

@@ -7,15 +7,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::internal::Polled;
-use acta_core::relay::{MAX_TAKEN, PATIENCE, PollOutcome, QueueBackoff, RelayLease, Row, Source};
+use acta_core::loops::relay::{MAX_TAKEN, PATIENCE, PollOutcome, Polled, QueueBackoff, RelayLease, Row, Source};
 use acta_core::{Error, Random, Result, Seeded, Span};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::round::{Failed, Queues, Round, RoundResult};
 use crate::ledger::Ledger;
-use acta_store::internal::host_name as host;
+use acta_store::host_name as host;
 
 /// The relay's state for one outbox.
 pub(super) struct SourceRelay {

@@ -1,7 +1,7 @@
 //! Stages typed jobs inside an application's transaction.
 
 use acta_core::Result;
-use acta_core::relay::Staged;
+use acta_core::loops::relay::Staged;
 use acta_store::outbox::TableName;
 
 use crate::enqueue::job::{Job, namespace_of};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use acta_core::internal::check_size;
+use acta_core::value::check_size;
 use acta_core::{Error, Result};
 use jiff::civil::Date;
 use serde::{Deserialize, Serialize};

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::{SCHEDULE_PREFIX, check_length};
-use acta_core::store::{Dedup, JobBatch, JobSpec};
+use acta_core::interface::JobBatch;
+use acta_core::model::{Dedup, JobSpec, SCHEDULE_PREFIX};
+use acta_core::value::check_length;
 use acta_core::{Definition, Error, Json, Label, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -10,9 +10,9 @@ mod timetable;
 
 use std::time::Duration;
 
-use acta_core::store::{Record, RecordKind};
+use acta_core::interface::{Record, RecordKind};
 use acta_core::{Error, Json, Result, Timestamp};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::Mutex;
 use tokio::time::Instant;

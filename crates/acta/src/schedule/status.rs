@@ -1,6 +1,6 @@
 //! The state of a schedule, which all peers share through the ledger.
 
-use acta_core::store::{JobBatch, RecordKind};
+use acta_core::interface::{JobBatch, RecordKind};
 use acta_core::{Error, JobId, Json, Label, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 

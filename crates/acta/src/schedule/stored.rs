@@ -1,8 +1,8 @@
 //! Schedules that the ledger keeps, for applications that cannot run a scheduler.
 
-use acta_core::internal::failure_queue;
+use acta_core::model::failure_queue;
 use acta_core::{Error, Label, Name, Namespace, Result, Timestamp};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use futures_util::StreamExt;
 
 use super::clock::LedgerClock;

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acta_core::store::{JobQuery, JobSpec};
+use acta_core::interface::JobQuery;
+use acta_core::model::JobSpec;
 use acta_core::{Error, Job, Namespace, QueueConfig, Result, State};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};

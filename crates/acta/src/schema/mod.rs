@@ -6,7 +6,7 @@ mod enforcing;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use acta_core::internal::envelope::{MEMBER, is_encrypted};
+use acta_core::value::envelope::{MEMBER, is_encrypted};
 use acta_core::{Error, Json, Result};
 use jsonschema::ValidationError;
 use jsonschema::error::ValidationErrorKind;

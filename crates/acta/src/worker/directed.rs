@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acta_core::store::Outcome;
-use acta_core::worker::{Event, Note, Settings, Ticket};
+use acta_core::interface::Outcome;
+use acta_core::loops::worker::{Event, Note, Settings, Ticket};
 use acta_core::{Job, JobId, Label, Namespace, Result, Span};
 use tokio::sync::mpsc;
 

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::history::EndReason;
-use acta_core::internal::HolderId;
-use acta_core::store::{
+use acta_core::interface::{
     Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, Outlook, SettleAnswer, Settlement, Wave,
 };
-use acta_core::worker::Exchanged;
+use acta_core::loops::worker::Exchanged;
+use acta_core::model::{EndReason, HolderId};
 use acta_core::{JobId, Label, Name, Result, Span};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 
 use super::served::Served;
 

@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use acta_core::store::Outcome;
-use acta_core::worker::{Note, Settings};
+use acta_core::interface::Outcome;
+use acta_core::loops::worker::{Note, Settings};
 use acta_core::{Definition, Error, Label, Namespace, Result};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 
@@ -337,7 +337,7 @@ impl Worker {
 
     /// Validates the configuration, and returns the queues of `ledger` that have handlers.
     pub(crate) fn set_up(&self, ledger: &Ledger) -> Result<Vec<Served>> {
-        acta_core::internal::check_size("number of queues", self.queues.len(), MAX_QUEUES)?;
+        acta_core::value::check_size("number of queues", self.queues.len(), MAX_QUEUES)?;
         let namespaces = self.queues.iter().map(|queue| queue.parse()).collect::<Result<Vec<Namespace>>>()?;
         let index_of = |queue: &str| {
             let why = || {
@@ -374,7 +374,7 @@ impl Worker {
             if handlers.is_empty() && on_failure.is_empty() {
                 return Err(Error::invalid("worker", queue, "has no handler"));
             }
-            let source = acta_core::internal::failure_queue::source(&namespaces[index]);
+            let source = acta_core::model::failure_queue::source(&namespaces[index]);
             let unnamed_from = self.with_unnamed.contains(&namespaces[index]).then(tokio::time::Instant::now).into();
             let served = Served {
                 queue: ledger.queue_handle(namespaces[index].clone()),
@@ -412,5 +412,5 @@ fn millis(duration: Duration) -> u64 {
 
 fn default_robot() -> Result<Label> {
     let number = LAST_WORKER.fetch_add(1, Ordering::Relaxed) + 1;
-    Label::new("robot", &format!("{}~{}-{number}", acta_store::internal::host_name(), std::process::id()))
+    Label::new("robot", &format!("{}~{}-{number}", acta_store::host_name(), std::process::id()))
 }

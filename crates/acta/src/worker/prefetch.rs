@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
 
-use acta_core::internal::Plan;
-use acta_core::worker::Ticket;
+use acta_core::loops::worker::Ticket;
+use acta_core::rules::plan::Plan;
 use acta_core::{Job, Name};
 use tokio::time::Instant;
 

@@ -4,13 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use acta_core::internal::HolderId;
-use acta_core::policy::WORKER_PAUSE;
-use acta_core::stats::{Presence, WorkerInfo};
-use acta_core::store::{Beat, EmptyClaim, Heartbeats};
+use acta_core::interface::{Beat, EmptyClaim, Heartbeats};
+use acta_core::model::{HolderId, Presence, WORKER_PAUSE, WorkerInfo};
 use acta_core::{Label, Name, Result};
-use acta_store::internal::health::{Health, Recurring};
-use acta_store::internal::host_name as host;
+use acta_store::health::{Health, Recurring};
+use acta_store::host_name as host;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until, timeout};
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use acta_core::{Error, Result};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 
 /// A worker's loop is stuck once it has not run for this long.
 const MAX_SILENCE: Duration = Duration::from_secs(30);

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acta_core::internal::Plan;
-use acta_core::internal::failure_queue;
-use acta_core::internal::gate::alone_until;
-use acta_core::store::Outcome;
-use acta_core::worker::Ticket;
+use acta_core::interface::Outcome;
+use acta_core::loops::worker::Ticket;
+use acta_core::model::failure_queue;
+use acta_core::model::gate::alone_until;
+use acta_core::rules::plan::Plan;
 use acta_core::{Job, Name, Namespace, Result, Span};
 use tokio::time::Instant;
 

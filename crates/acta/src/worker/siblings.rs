@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use acta_core::internal::HolderId;
-use acta_store::internal::health::Health;
+use acta_core::model::HolderId;
+use acta_store::health::Health;
 use tokio::time::{Instant, sleep};
 
 use crate::Ledger;

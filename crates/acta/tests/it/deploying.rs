@@ -7,9 +7,8 @@ use std::time::Duration;
 use acta::ops::{Action, JobQuery};
 use acta::testing::TestLedger;
 use acta::{Context, Job, JobError, JobId, State, Timestamp, Worker};
-use acta_core::StoreExt as _;
-use acta_core::store::{Claim, ClaimOutcome, Claimant, JobUpdate, Outcome};
-use acta_core::{Json, Label, Random as _, Seeded};
+use acta_core::interface::{Claim, ClaimOutcome, Claimant, JobUpdate, Outcome};
+use acta_core::{Json, Label, Random as _, Seeded, StoreExt as _};
 use futures_util::future::{BoxFuture, FutureExt as _, try_join_all};
 use serde::{Deserialize, Serialize};
 

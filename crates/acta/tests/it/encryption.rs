@@ -7,8 +7,8 @@ use std::time::Duration;
 use acta::ops::{AddRequest, ClaimRequest, JobQuery, JobSpec};
 use acta::testing::TestLedger;
 use acta::{Context, Encryption, Job, JobError, JobId, Json, Ledger, Name, Schedule, Scheduler, State, Worker};
+use acta_core::interface::ClaimOutcome;
 use acta_core::snapshot::MemoryStore;
-use acta_core::store::ClaimOutcome;
 use acta_core::{Clock, Seeded, SystemClock, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -56,7 +56,7 @@ fn worker(ledger: &Ledger) -> Worker {
 async fn assert_hidden(ledger: &Ledger) {
     let stored = (
         ledger.store().common().await,
-        acta_core::internal::parts::contents(&**ledger.store(), Pay::QUEUE.parse().unwrap()).await,
+        acta_core::interface::parts::contents(&**ledger.store(), Pay::QUEUE.parse().unwrap()).await,
     );
     let stored = format!("{:?}", (stored.0.unwrap(), stored.1.unwrap()));
     assert!(stored.contains("acta.encrypted") && !stored.contains(MARKER), "{stored}");

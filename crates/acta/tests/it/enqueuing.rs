@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::common::{Bench, Order, with_timeout};
 use acta::{Context, Job, JobId, State, Worker};
-use acta_core::store::QueueFilter;
+use acta_core::interface::QueueFilter;
 use acta_testkit::postgres::{Database, Server, begin};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;

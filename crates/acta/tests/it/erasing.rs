@@ -3,7 +3,7 @@
 use acta::internal::notifications::{Round, Subscription};
 use acta::ops::{Amendment, JobQuery, JobSpec};
 use acta::{Failure, FailureKind, Ledger, Outcome};
-use acta_core::store::JobUpdate;
+use acta_core::interface::JobUpdate;
 use acta_core::{JobId, Name, Span};
 use acta_testkit::fixture::{Fixture, Provider, block_on, json, label, namespace, reference};
 
@@ -80,7 +80,7 @@ async fn a_search_says_where_it_matched_and_leaves_out_longer_values() {
 async fn dump((fixture, ledger): &(Fixture, Ledger)) -> String {
     let mut parts = Vec::new();
     for queue in ledger.queues(acta::ops::SummaryOptions::counts()).await.unwrap().queues {
-        parts.push(acta_core::internal::parts::contents(&*fixture.store, queue.namespace).await.unwrap());
+        parts.push(acta_core::interface::parts::contents(&*fixture.store, queue.namespace).await.unwrap());
     }
     format!("{:?} {parts:?}", fixture.store.common().await.unwrap())
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use acta::{Context, Job, JobError, Ledger, Worker};
-use acta_core::store::{JobQuery, QueueFilter};
+use acta_core::interface::{JobQuery, QueueFilter};
 use acta_core::{Clock, ManualClock, SystemClock};
 use acta_store::PostgresStore;
 use acta_store::postgres::Options;

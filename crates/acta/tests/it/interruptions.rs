@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use crate::common::{Bench, Order, Running, with_timeout};
 use acta::{Context, Job, JobError, State, StopReason};
-use acta_core::StoreExt as _;
-use acta_core::store::{Claim, ClaimOutcome, Claimant, Outcome, Settlement, Wave};
-use acta_core::{Json, Label};
+use acta_core::interface::{Claim, ClaimOutcome, Claimant, Outcome, Settlement, Wave};
+use acta_core::{Json, Label, StoreExt as _};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 

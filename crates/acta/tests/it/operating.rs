@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::ops::{AddRequest, CauseCode, ClaimRequest, JobQuery, JobSpec, JobView, Renewal, SummaryOptions};
-use acta::store::{ClaimOutcome, Claimant};
-use acta::{Context, Failure, FailureKind, Json, Ledger, Name, Outcome, QueueConfig, State, Store, Worker};
-use acta_core::stats::{Presence, WorkerInfo};
+use acta::{Context, Failure, FailureKind, Json, Ledger, Name, Outcome, QueueConfig, State, Worker};
+use acta_core::Store;
+use acta_core::interface::{ClaimOutcome, Claimant};
+use acta_core::model::{Presence, WorkerInfo};
 use acta_testkit::fixture::{Fixture, label, reference};
 
 use crate::common::{Order, Outage, Running, with_timeout};
@@ -87,7 +88,7 @@ async fn a_wrapper_with_only_the_required_methods_refuses_what_it_would_lose() {
         queue.add(AddRequest::new(vec![job])).await.unwrap_err(),
         queue.config().await.unwrap_err(),
         ledger.jobs().log(&id, 0).await.unwrap_err(),
-        acta::store::copy(&*wrapper, &*target.store, ("a", "b"), Fixture::at(0)).await.unwrap_err(),
+        acta_core::admin::copy(&*wrapper, &*target.store, ("a", "b"), Fixture::at(0)).await.unwrap_err(),
     ] {
         assert!(error.to_string().contains("support"), "{error}");
     }
@@ -213,7 +214,7 @@ async fn the_age_of_a_ready_job_counts_from_when_it_became_claimable() {
     let (job, name) = (check("a restart").await, acta::Name::trusted("go"));
     fixture.settle(QUEUE, &job, acta::Outcome::Wait { until: None, signal: Some(name.clone()) }).await.unwrap();
     fixture.pass(500);
-    fixture.act(QUEUE, &ids[1], acta_core::store::Action::Signal { name, payload: json("1") }).await.unwrap();
+    fixture.act(QUEUE, &ids[1], acta_core::interface::Action::Signal { name, payload: json("1") }).await.unwrap();
     check("a signal").await;
     fixture.pass(500);
     ledger.maintain().await.unwrap();

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use acta::{Context, Job, JobError, Ledger, StopReason, Worker};
-use acta_core::StoreExt as _;
-use acta_core::store::{Beat, Claim, ClaimOutcome, Claimant, Heartbeats, JobUpdate, Outcome, Report, Settlement, Wave};
-use acta_core::{Error, Item, JobId, Json, Label, Namespace, Span};
+use acta_core::interface::{
+    Beat, Claim, ClaimOutcome, Claimant, Heartbeats, JobUpdate, Outcome, Report, Settlement, Wave,
+};
+use acta_core::{Error, Item, JobId, Json, Label, Namespace, Span, StoreExt as _};
 use acta_testkit::postgres::{Database, Server};
 use acta_testkit::proxy::Proxy;
 use serde::{Deserialize, Serialize};

@@ -2,11 +2,9 @@
 
 use acta::internal::phases::phases;
 use acta::internal::timeline::Timeline;
-use acta_core::StoreExt as _;
-use acta_core::internal::life::{EntryTimes, Life, LifeParts, StepTimes};
-use acta_core::job::FailureKind;
-use acta_core::store::{Action, Claimant, Failure, Hold, JobUpdate, Outcome, Report};
-use acta_core::{Job, JobId, Json, Name};
+use acta_core::interface::{Action, Claimant, Failure, Hold, JobUpdate, Life, LifeParts, Outcome, Report};
+use acta_core::model::{EntryTimes, FailureKind, StepTimes};
+use acta_core::{Job, JobId, Json, Name, StoreExt as _};
 use acta_testkit::fixture::{Fixture, namespace, new_job, reference};
 use acta_testkit::spec;
 

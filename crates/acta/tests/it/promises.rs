@@ -8,9 +8,10 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta::Ledger;
 use acta::internal::remote::{self, Host, Request, Transport, Undelivered};
 use acta::internal::rights::Rights;
-use acta::{Ledger, Store};
+use acta_core::Store;
 use acta_store::sqlite::Synchronous;
 use acta_store::{FileStore, PostgresStore, SqliteStore, file, postgres, sqlite};
 use acta_testkit::fixture::{Fixture, Given, Provider, reference};

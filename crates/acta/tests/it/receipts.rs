@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use acta::Ledger;
 use acta::ops::{AddRequest, ClaimRequest, JobSpec};
-use acta::store::ClaimOutcome;
+use acta_core::interface::ClaimOutcome;
 use acta_core::snapshot::MemoryStore;
 use acta_core::{Clock, Json, Seeded, Span, Timestamp};
 use acta_testkit::fixture::label;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::common::{Bench, Order, Running, with_timeout};
 use acta::{Context, Worker};
-use acta_core::stats::{Activity, WorkerView};
-use acta_core::store::QueueFilter;
+use acta_core::interface::QueueFilter;
+use acta_core::model::{Activity, WorkerView};
 use tokio::sync::{Semaphore, mpsc};
 
 on_every_store! {

@@ -10,7 +10,7 @@ use acta::ops::{JobAction, Restart};
 use acta::testing::TestLedger;
 use acta::{Backoff, Context, Job, JobError, JobId, State, Worker};
 use acta_core::Item;
-use acta_core::workflow::LinkStatus;
+use acta_core::model::LinkStatus;
 use serde::{Deserialize, Serialize};
 
 const HOUR: Duration = Duration::from_hours(1);

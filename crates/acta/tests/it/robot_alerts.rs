@@ -2,7 +2,7 @@
 
 use acta::ops::{AddRequest, Alert, AlertKind, Renewal};
 use acta::{FailureKind, Outcome};
-use acta_core::stats::{Presence, WorkerInfo};
+use acta_core::model::{Presence, WorkerInfo};
 use acta_testkit::fixture::{in_lane, label};
 
 use crate::common::failing::{Failing, QUEUE, failed, keyed};

@@ -77,7 +77,7 @@ async fn started(ledger: &Ledger, expression: &str) -> Scheduler {
 
 /// The numbers of jobs and of skipped ticks.
 async fn counts(ledger: &Ledger) -> (usize, u64) {
-    let jobs = ledger.store().search(acta::store::JobQuery::new().limit(1_000)).await.unwrap().jobs;
+    let jobs = ledger.store().search(acta_core::interface::JobQuery::new().limit(1_000)).await.unwrap().jobs;
     (jobs.len(), ledger.schedules().await.unwrap()[0].skipped)
 }
 
@@ -191,7 +191,7 @@ async fn a_rollback_to_an_earlier_release_keeps_its_timetable() {
     let scheduler = started(&ledger, "@yearly").await;
     let stored = fixture.store.records("schedule".into(), None).await.unwrap().remove(0);
     let released = serde_json::json!({ "schedule": every("@daily").unwrap(), "paused": false, "skipped": 0 });
-    let record = acta::store::Record::new("schedule", "report", &released).unwrap();
+    let record = acta_core::interface::Record::new("schedule", "report", &released).unwrap();
     assert!(fixture.store.swap_record(Some(stored.value), record).await.unwrap());
     fixture.pass(60);
     scheduler.tick().await.unwrap();
@@ -272,9 +272,7 @@ macro_rules! race {
 const _: () = {
     use std::path::PathBuf;
 
-    use acta_core::{
-        explain::*, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
-    };
+    use acta_core::{forward_store, interface::*, model::*, value::*};
 
     impl Store for Racing {
         forward_store!(race);

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use acta::ops::JobSpec;
 use acta::{Job, Ledger, Worker};
-use acta_core::store::JobBatch;
+use acta_core::interface::JobBatch;
 use acta_core::{Json, Name, State};
 use serde_json::{Value, json};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use acta::ops::{Action, AddRequest, Amendment, ClaimRequest, JobQuery, JobSpec, SummaryOptions};
 use acta::{Context, Definition, JobError, JobId, Json, Label, Ledger, Limit, Name, Outcome, Quota, State, Worker};
-use acta_core::job::FailureKind;
-use acta_core::store::{Failure, Operation};
+use acta_core::interface::{Failure, Operation};
+use acta_core::model::FailureKind;
 
 use crate::common::{Bench, Order, Running, drain, memory};
 

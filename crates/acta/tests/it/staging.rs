@@ -6,7 +6,7 @@ use std::sync::Arc;
 use acta::outbox::{self, Dialect, Outbox, Relay, TableName};
 use acta::{Job, Ledger};
 use acta_core::Item;
-use acta_core::store::JobFilter;
+use acta_core::interface::JobFilter;
 use acta_testkit::mariadb;
 use acta_testkit::postgres::{Database, Server, sql};
 use serde::{Deserialize, Serialize};

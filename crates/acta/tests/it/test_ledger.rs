@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acta::testing::TestLedger;
 use acta::{Context, Job, JobError, State, Worker};
-use acta_core::store::Outcome;
+use acta_core::interface::Outcome;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

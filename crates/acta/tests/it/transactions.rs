@@ -12,8 +12,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use acta::{Context, Job, JobError, JobId, Ledger, State, Worker};
-use acta_core::store::{JobBatch, JobSpec, QueueFilter};
-use acta_core::{Name, checks};
+use acta_core::Name;
+use acta_core::admin::checks;
+use acta_core::interface::{JobBatch, QueueFilter};
+use acta_core::model::JobSpec;
 use acta_testkit::spec;
 use controls::{
     a_chain_is_added_and_completed_in_transactions, a_full_queue_refuses_the_job,
@@ -131,7 +133,7 @@ async fn state(ledger: &Ledger, id: &JobId) -> State {
 async fn jobs(ledger: &Ledger) -> u64 {
     let mut jobs = 0;
     for (queue, tallies) in ledger.store().queues(QueueFilter::default()).await.unwrap().queues {
-        let contents = acta_core::internal::parts::contents(&**ledger.store(), queue.namespace).await.unwrap();
+        let contents = acta_core::interface::parts::contents(&**ledger.store(), queue.namespace).await.unwrap();
         assert_eq!(checks::contradictions(&contents, &tallies), []);
         jobs += tallies.values().sum::<u64>();
     }

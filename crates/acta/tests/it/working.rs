@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use crate::common::{Bench, Order, Running, with_timeout};
 use acta::{Context, Definition, Failure, JobError, Note, Outcome, State, Worker};
-use acta_core::job::FailureKind;
-use acta_core::store::{JobBatch, JobSpec};
+use acta_core::interface::JobBatch;
+use acta_core::model::{FailureKind, JobSpec};
 use acta_core::{Json, Name};
 use acta_testkit::spec;
 use serde_json::json;
@@ -153,7 +153,7 @@ async fn failure_is_retried_up_to_the_attempt_limit(bench: Bench) {
 }
 
 /// Runs one order until it fails. Returns its attempt count and exception.
-async fn exception_of(bench: &Bench, worker: Worker, order: &Order) -> (usize, acta_core::job::Exception) {
+async fn exception_of(bench: &Bench, worker: Worker, order: &Order) -> (usize, acta_core::model::Exception) {
     let id = bench.ledger.prepare(order).max_attempts(1).enqueue().await.unwrap().id;
     let running = Running::start(worker);
     bench.until(&id, State::Failed).await;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use acta::Ledger;
 use acta::ops::{Amendment, JobAction, JobQuery, JobView, Jobs, Match, Restart, RestartPlan, Selection, Target};
-use acta_core::store::{Action, Operated};
+use acta_core::interface::{Action, Operated};
 use acta_core::{Error, JobId, Json, State};
 use anyhow::Result;
 use serde::Serialize;

@@ -3,9 +3,8 @@
 use acta::Ledger;
 use acta::internal::{HeldJobs, shares_name};
 use acta::ops::{QueueSummary, SummaryOptions, WorkerStatus};
-use acta_core::Name;
-use acta_core::State;
-use acta_core::stats::{Flow, WorkerView};
+use acta_core::model::{Flow, WorkerView};
+use acta_core::{Name, State};
 use anyhow::Result;
 
 use crate::args::QueueArgs;

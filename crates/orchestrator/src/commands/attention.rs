@@ -3,7 +3,7 @@
 use acta::internal::text::TextExt;
 use acta::ops::{Alert, FailureGroup, SummaryOptions};
 use acta_core::Namespace;
-use acta_core::job::FailureKind;
+use acta_core::model::FailureKind;
 use acta_ops::outbox::OutboxStatus;
 use anyhow::Result;
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! `doctor`: what is wrong with the ledger, and how to fix it.
 
 use acta_core::Error;
-use acta_core::store::Finding;
+use acta_core::interface::Finding;
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -29,7 +29,7 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
             }
         },
     };
-    findings.extend(acta_store::internal::exposure(settings.address()));
+    findings.extend(acta_store::exposure(settings.address()));
     for finding in &findings {
         if printer.is_json() {
             printer.json(finding)?;

@@ -27,7 +27,7 @@ pub(crate) async fn export(settings: &Settings, printer: &Printer, args: &Export
     let query = args.which.filter(settings, 1)?;
     let mut report = acta_ops::export::export(&settings.open(printer).await?, query, format).await?;
     if let Some(path) = &args.output {
-        acta_store::internal::private_file()
+        acta_store::private_file()
             .write(true)
             .create(true)
             .truncate(true)

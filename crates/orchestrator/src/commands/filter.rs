@@ -1,6 +1,6 @@
 //! The filter flags of the job commands.
 
-use acta_core::store::JobQuery;
+use acta_core::interface::JobQuery;
 use acta_ops::filter::Filter;
 use anyhow::Result;
 

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use acta_core::name::shell_quote;
+use acta_core::value::shell_quote;
 use anyhow::Result;
 
 use crate::args::{InitArgs, Template};

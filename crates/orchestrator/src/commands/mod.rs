@@ -36,7 +36,7 @@ mod workflow;
 
 use acta::Ledger;
 use acta::ops::{Amendment, JobAction, JobView, Queue, QueueSummary, SummaryOptions};
-use acta_core::store::{Action, JobUpdate, Outcome};
+use acta_core::interface::{Action, JobUpdate, Outcome};
 use acta_core::{Error, JobId, Json, Name, Namespace, Timestamp};
 use anyhow::Result;
 

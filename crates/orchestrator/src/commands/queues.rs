@@ -2,9 +2,8 @@
 
 use acta::ops::{QueueList, QueueSummary, SummaryOptions};
 use acta::{Ledger, QueueConfig};
-use acta_core::Label;
-use acta_core::internal::{is_named, robot_of};
-use acta_core::{Error, State};
+use acta_core::model::{is_named, robot_of};
+use acta_core::{Error, Label, State};
 use anyhow::Result;
 
 use super::{activity, confirm};

@@ -3,9 +3,8 @@
 use acta::internal::text::CountExt;
 use acta::internal::timeline::Timeline;
 use acta::ops::{HistoryEntry, JobView};
-use acta_core::history::EventKind;
-use acta_core::internal::life::LifeParts;
-use acta_core::job::Exception;
+use acta_core::interface::LifeParts;
+use acta_core::model::{EventKind, Exception};
 use acta_core::{Item, Json, Label, Timestamp};
 use anyhow::Result;
 
@@ -143,7 +142,7 @@ fn flags(item: &Item) -> Option<String> {
         flags.push("cancel requested".to_owned());
     }
     if let Some(wait) = &item.wait {
-        let is_any = acta_core::internal::waits::takes_any(wait.signal.as_str());
+        let is_any = acta_core::model::waits::takes_any(wait.signal.as_str());
         flags.push(if is_any { "waiting for a signal".into() } else { format!("waiting for signal {}", wait.signal) });
     }
     (!flags.is_empty()).then(|| flags.join(", "))

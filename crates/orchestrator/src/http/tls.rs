@@ -37,7 +37,7 @@ impl Connector {
             None if is_used => rustls_native_certs::load_native_certs().certs,
             None => Vec::new(),
         };
-        Ok(Self(Arc::new(acta_store::internal::https_config(trusted)?)))
+        Ok(Self(Arc::new(acta_store::https_config(trusted)?)))
     }
 }
 

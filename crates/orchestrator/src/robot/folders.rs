@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use acta::Ledger;
 use acta::ops::{Attachment, FileName};
-use acta_core::job::FailureKind;
-use acta_core::store::{Claimant, Failure, Outcome};
+use acta_core::interface::{Claimant, Failure, Outcome};
+use acta_core::model::FailureKind;
 use acta_core::{Error, Job, Namespace};
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;

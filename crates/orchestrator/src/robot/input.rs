@@ -1,7 +1,7 @@
 //! Encodes and decodes the job id and input passed to a job's process.
 
-use acta_core::internal::has_value_at;
-use acta_core::job::Identity;
+use acta_core::model::Identity;
+use acta_core::value::pointer::has_value_at;
 use acta_core::{Json, QueueConfig, Result};
 use serde::Deserialize;
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use acta::Ledger;
 use acta::ops::{Claims, Jobs};
-use acta_core::internal::log::{MAX_BYTES, fit};
-use acta_core::store::Claimant;
+use acta_core::interface::Claimant;
+use acta_core::model::log::{MAX_BYTES, fit};
 use acta_core::{Job, JobId, Namespace, Result};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;

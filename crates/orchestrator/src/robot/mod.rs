@@ -16,7 +16,7 @@ mod work;
 mod workflow;
 
 use acta_core::{Error, Label};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use anyhow::Result;
 
 pub(crate) use crate::platform::Interrupts;
@@ -78,7 +78,7 @@ pub(crate) fn robot_name(given: Option<&str>) -> Result<Label> {
     if let Some(name) = given {
         return Ok(Label::new("robot", name)?);
     }
-    Ok(Label::new("robot", &format!("{}~{}", acta_store::internal::host_name(), std::process::id()))?)
+    Ok(Label::new("robot", &format!("{}~{}", acta_store::host_name(), std::process::id()))?)
 }
 
 /// Whether an attempt could not start because this machine is temporarily short of resources.

@@ -4,9 +4,10 @@ use std::io;
 use std::process::ExitStatus;
 
 use acta::internal::FreezeWatch;
-use acta_core::internal::{Plan, RunFacts, StopCause, conclude};
-use acta_core::job::FailureKind;
-use acta_core::store::{Failure, Outcome};
+use acta_core::interface::{Failure, Outcome};
+use acta_core::model::FailureKind;
+use acta_core::rules::conclusion::{RunFacts, StopCause, conclude};
+use acta_core::rules::plan::Plan;
 use acta_core::{Job, Json};
 use serde::Deserialize;
 

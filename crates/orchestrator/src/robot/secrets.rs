@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use acta_core::internal::Interruption;
-use acta_core::store::Outcome;
+use acta_core::interface::{Interruption, Outcome};
 use acta_core::{JobId, Json};
 use anyhow::Result;
 use base64::Engine as _;

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use acta::Ledger;
 use acta::ops::JobSpec;
-use acta_core::internal::sha256;
-use acta_core::store::JobBatch;
-use acta_core::workflow::MAX_SPAWNED;
+use acta_core::interface::JobBatch;
+use acta_core::model::MAX_SPAWNED;
+use acta_core::value::sha256;
 use acta_core::{Error, Namespace, Timestamp};
 use acta_ops::items::NewItem;
 use anyhow::{Context as _, Result, bail, ensure};

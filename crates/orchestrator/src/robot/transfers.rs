@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use acta::internal::FreezeWatch;
 use acta::ops::{Claims, Renewal};
-use acta_core::internal::{conclude, timed_out};
-use acta_core::store::{Claimant, Outcome};
+use acta_core::interface::{Claimant, Outcome};
+use acta_core::rules::conclusion::conclude;
+use acta_core::rules::timeouts::timed_out;
 use acta_core::{Job, Span};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 

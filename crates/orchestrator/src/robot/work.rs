@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use acta::internal::undecrypted;
-use acta_core::store::Outcome;
+use acta_core::interface::Outcome;
 use acta_core::{Job, Label, Namespace};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use anyhow::Context;
 use anyhow::Result;
 
@@ -107,7 +107,7 @@ impl Work<'_> {
         let deadline = job.standing.timeout().map(Deadline::after);
         let mut transfers = Transfers::new(self.ledger.queue_at(self.namespace).claims(), job, deadline);
         let Some(phase) = transfers.watch(Box::pin(Phase::begin(self.ledger, job))).await? else {
-            return Ok(Worked::Ended(acta_core::workflow::wait_for_children()));
+            return Ok(Worked::Ended(acta_core::interface::wait_for_children()));
         };
         let filled = tokio::select! {
             biased;
@@ -147,7 +147,7 @@ impl Work<'_> {
         let may_be_timeout = |stop: &Stop| matches!(stop, Stop::Lost) && job.standing.timeout().is_some();
         let (outcome, stop) = match worked {
             Worked::Ended(outcome) => (transfers.conclude(outcome), None),
-            Worked::Stopped(stop) if may_be_timeout(&stop) => (acta_core::internal::timed_out(), Some(stop)),
+            Worked::Stopped(stop) if may_be_timeout(&stop) => (acta_core::rules::timeouts::timed_out(), Some(stop)),
             Worked::Stopped(_) => {
                 log.finish().await;
                 return Ok(worked);

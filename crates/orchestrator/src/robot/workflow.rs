@@ -7,9 +7,8 @@ use std::io::{BufWriter, Write as _};
 
 use acta::Ledger;
 use acta::ops::{JobResults, Spawn};
-use acta_core::job::FailureKind;
-use acta_core::store::{Claimant, Failure, JobUpdate, Outcome};
-use acta_core::workflow::{SPAWN_PREFIX, WAIT_PREFIX, wait_for_children};
+use acta_core::interface::{Claimant, Failure, JobUpdate, Outcome, wait_for_children};
+use acta_core::model::{FailureKind, SPAWN_PREFIX, WAIT_PREFIX};
 use acta_core::{Error, Job, JobId, Json, Namespace};
 use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::{NamedTempFile, TempPath};

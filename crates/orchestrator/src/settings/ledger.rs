@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use acta_store::Address;
-use acta_store::internal::private;
+use acta_store::private;
 use anyhow::Result;
 use clap::ArgMatches;
 use clap::parser::ValueSource;

@@ -2,7 +2,7 @@
 
 use std::io::read_to_string;
 
-use acta_core::store::{Record, RecordKind};
+use acta_core::interface::{Record, RecordKind};
 use acta_core::{Format, Process};
 use acta_testkit::block_on;
 use acta_testkit::postgres::sql;

@@ -116,8 +116,8 @@ fn pause_applies_to_all_processes_and_names_the_actor() {
         claim(&fixture, 4);
         let namespace = acta_core::Namespace::transaction_queue("t").unwrap();
         let robot = acta_core::Label::new("robot", "r").unwrap();
-        let answer = block_on(other.claim(acta_core::store::Claim::one(namespace, robot))).unwrap();
-        assert!(matches!(answer.outcome, acta_core::store::ClaimOutcome::Nothing(_)));
+        let answer = block_on(other.claim(acta_core::interface::Claim::one(namespace, robot))).unwrap();
+        assert!(matches!(answer.outcome, acta_core::interface::ClaimOutcome::Nothing(_)));
         let output = |arguments: &[&str]| {
             let Ended { out, err, .. } = run(&fixture, 0, arguments);
             format!("{out}{err}")

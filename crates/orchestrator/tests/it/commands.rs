@@ -66,7 +66,7 @@ impl All {
     }
 }
 
-fn acta_item(found: &acta_core::store::Found) -> acta_core::Item {
+fn acta_item(found: &acta_core::interface::Found) -> acta_core::Item {
     acta_core::Item::new(&found.namespace, &found.job)
 }
 
@@ -440,7 +440,7 @@ fn a_killed_import_adds_all_items_or_none() {
             child.kill().unwrap();
             child.wait().unwrap();
             let overview =
-                acta_testkit::block_on(fixture.store().queues(acta_core::store::QueueFilter::default())).unwrap();
+                acta_testkit::block_on(fixture.store().queues(acta_core::interface::QueueFilter::default())).unwrap();
             let count: u64 = overview.queues.iter().flat_map(|(_, tallies)| tallies.values()).sum();
             assert!(count == 0 || count == total as u64, "{provider}, after {part} of 6 parts: {count}");
             outcomes.insert((provider, count));

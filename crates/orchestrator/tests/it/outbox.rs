@@ -60,7 +60,7 @@ fn crash_between_commit_and_delete_creates_no_duplicates() {
 
 /// Cancels and prunes all jobs, and returns their orders.
 fn cancel_and_prune(fixture: &Fixture) -> Vec<(usize, String)> {
-    use acta_core::store::{Action, JobQuery, Operation};
+    use acta_core::interface::{Action, JobQuery, Operation};
     let done = arrived(fixture);
     let store = fixture.store();
     let page = block_on(store.search(JobQuery::new().limit(1_000))).unwrap();
@@ -307,7 +307,7 @@ fn prefetched_row_does_not_overtake_a_rejected_row() {
         "INSERT INTO acta_outbox (namespace, payload, lane)
          WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < {})
          SELECT 'transactions/orders', '{{\"order\": 9}}', 'b' FROM s",
-        acta_core::relay::MAX_TAKEN
+        acta_core::loops::relay::MAX_TAKEN
     ));
     shop.stage(", name, lane", "'{\"order\": 2}', 'Ship', 'a'");
     let _relay = Relay::start(&fixture, &shop);
@@ -367,7 +367,7 @@ fn relay_waits_out_a_ledger_outage() {
     until("all rows are delivered", || shop.left() == 0);
     let store = block_on(url.parse::<acta_store::Address>().unwrap().open(std::sync::Arc::new(acta_core::SystemClock)))
         .unwrap();
-    let page = block_on(store.search(acta_core::store::JobQuery::new().limit(100))).unwrap();
+    let page = block_on(store.search(acta_core::interface::JobQuery::new().limit(100))).unwrap();
     assert_eq!(page.jobs.len(), 49);
 }
 

@@ -4,9 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command};
 
 use crate::common::{Fixture, until, wait};
-use acta_core::State;
-use acta_core::StoreExt as _;
-use acta_core::store::{Claim, JobQuery};
+use acta_core::interface::{Claim, JobQuery};
+use acta_core::{State, StoreExt as _};
 use acta_testkit::block_on;
 use acta_testkit::process::kill;
 
@@ -249,7 +248,7 @@ fn outlast_the_lease(fixture: &Fixture) {
     let thief = fixture.store_at(acta_core::Timestamp::from_millis(last.as_millis() - 1));
     let namespace = acta_core::Namespace::job_queue("work").unwrap();
     let claim = Claim::one(namespace, acta_core::Label::new("robot", "thief").unwrap());
-    assert!(!matches!(block_on(thief.claim(claim)).unwrap().outcome, acta_core::store::ClaimOutcome::Claimed(_)));
+    assert!(!matches!(block_on(thief.claim(claim)).unwrap().outcome, acta_core::interface::ClaimOutcome::Claimed(_)));
 }
 
 #[test]
@@ -403,7 +402,7 @@ fn a_suspended_robot_is_fenced_off() {
     let taken = loop {
         let lease = Some(acta_core::Span::from_millis(600_000));
         let claim = Claim { lease, ..Claim::one(namespace.clone(), second.clone()) };
-        if let acta_core::store::ClaimOutcome::Claimed(mut jobs) = block_on(store.claim(claim)).unwrap().outcome {
+        if let acta_core::interface::ClaimOutcome::Claimed(mut jobs) = block_on(store.claim(claim)).unwrap().outcome {
             break jobs.remove(0);
         }
     };

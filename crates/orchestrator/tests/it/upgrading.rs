@@ -2,8 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use acta_core::StoreExt as _;
-use acta_core::{Clock as _, Format, SystemClock};
+use acta_core::{Clock as _, Format, StoreExt as _, SystemClock};
 use acta_testkit::block_on;
 use acta_testkit::postgres::{program, sql};
 use serde_json::Value;
@@ -119,7 +118,7 @@ fn released_attachments_dependencies_debounces_and_waits_go_on() {
 
         let file = fixture.json(&format!("jobs attachments {}", id("attachments"))).remove(0);
         fixture.ok(&format!("jobs attachments {} --save .", id("attachments")));
-        assert_eq!(file["sha256"], acta_core::internal::sha256(fixture.read(file["name"].as_str().unwrap())));
+        assert_eq!(file["sha256"], acta_core::value::sha256(fixture.read(file["name"].as_str().unwrap())));
         for next in [id("attachments"), id("after")] {
             assert_eq!(claim("jobs/flow").iter().map(|job| &job["id"]).collect::<Vec<_>>(), [next], "{provider}");
             fixture.ok(&format!("buildout complete {next} --robot r"));
@@ -420,7 +419,7 @@ fn a_migrated_file_ledger_has_a_write_mode_that_0_1_cannot_read() {
     fixture.ok("migrate");
     fixture.ok("copy --from file:root --to sqlite:copy.db");
     // The released type.
-    let refusal = serde_json::from_value::<acta_core::store::Openness>(mode()).unwrap_err();
+    let refusal = serde_json::from_value::<acta_core::interface::Openness>(mode()).unwrap_err();
     assert!(refusal.to_string().contains("needs a newer release"), "{refusal}");
     assert_eq!(fixture.run(&["buildout", "add", "--queue", "q", "--payload", "1"]).code, Some(5));
 }

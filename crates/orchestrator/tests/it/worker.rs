@@ -12,10 +12,9 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use crate::common::Fixture;
-use acta_core::StoreExt as _;
-use acta_core::history::Entry;
-use acta_core::store::{Dedup, JobBatch, JobSpec};
-use acta_core::{Job, JobId, Json, Label, Name, Namespace, State};
+use acta_core::interface::JobBatch;
+use acta_core::model::{Dedup, Entry, JobSpec};
+use acta_core::{Job, JobId, Json, Label, Name, Namespace, State, StoreExt as _};
 use acta_testkit::block_on;
 use acta_testkit::process::kill;
 use acta_testkit::spec;

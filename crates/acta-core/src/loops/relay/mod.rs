@@ -3,12 +3,12 @@
 //! A [`Source`] stores the rows and applies these decisions. This module does no I/O and reads no clock.
 
 mod backoff;
-pub(crate) mod batch;
+mod batch;
 mod pacing;
-pub(crate) mod row;
+mod row;
 mod source;
 mod staged;
-pub(crate) mod validation;
+mod validation;
 
 use std::time::Duration;
 
@@ -16,13 +16,14 @@ use crate::model::Span;
 use crate::value::{Error, Result};
 
 pub use backoff::QueueBackoff;
-pub use batch::Cut;
+pub use batch::{Cut, Deliverable, batches, cut, take_followers};
 pub use pacing::{IDLE, Pace, PollOutcome, RejectionAction, after_refusal};
-pub use row::{Row, delivery_key, new_message};
+pub use row::{Delivery, Row, delivery_key, new_message};
 pub use source::{
     DiscardAudit, Discarded, OutboxStats, PollResult, QuarantineFilter, Quarantined, RelayLease, Requeue, Source,
 };
 pub use staged::Staged;
+pub use validation::Polled;
 
 pub use crate::model::retention::is_delivery_key;
 

@@ -4,7 +4,7 @@ use acta::internal::Schema;
 use acta::internal::text::TextExt;
 use acta::ops::{Import, ImportTable, Queue};
 use acta_core::Json;
-use acta_core::internal::envelope::is_encrypted;
+use acta_core::value::envelope::is_encrypted;
 use indexmap::IndexMap;
 
 use super::notation::{AMBIGUOUS, Given, Notation, quoted};

@@ -2,8 +2,7 @@
 
 use std::fmt::Display;
 
-use acta_core::policy::MAX_ENQUEUED;
-use acta_core::workflow::MAX_EDGES;
+use acta_core::model::{MAX_EDGES, MAX_ENQUEUED};
 use acta_core::{Family, Timestamp};
 
 use super::columns::TIMES;

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use acta::internal::spelling::{MAX_KEY_PARTS, join_key};
 use acta::ops::ImportTable;
-use acta_core::store::JobSpec;
+use acta_core::model::JobSpec;
 use acta_core::{Error, Family, Json, Name, Span};
 
 use crate::import::cells::notation::{self, Given, Notation};
@@ -302,7 +302,7 @@ impl Columns {
             "lease" => item.lease = Some(text.parse::<Span>()?.to_string()),
             _ => {
                 let priority = whole.parse().map_err(|_| wrong("a number from 0 to 100"))?;
-                acta_core::policy::check_priority(self.family, priority)?;
+                acta_core::model::check_priority(self.family, priority)?;
                 item.priority = Some(priority);
             }
         }

@@ -3,7 +3,7 @@
 use acta::internal::SheetRow;
 use acta::ops::{AddRequest, Exported, ImportMapping, ImportTable, Queue};
 use acta_core::Namespace;
-use acta_core::store::JobSpec;
+use acta_core::model::JobSpec;
 
 use crate::import::errors::{ImportError, Outline, Result};
 use crate::import::options::normalized;

@@ -1,8 +1,7 @@
 //! What a page shows of a sandbox, and which moves it offers.
 
-use acta_core::StoreExt as _;
-use acta_core::explain::CauseCode;
-use acta_core::{Clock, Job, Label, Result, State};
+use acta_core::model::CauseCode;
+use acta_core::{Clock, Job, Label, Result, State, StoreExt as _};
 
 use super::limits::Gauge;
 use super::sandbox::{Event, Sandbox, name_of};

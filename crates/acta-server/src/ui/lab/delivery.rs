@@ -1,6 +1,6 @@
 //! The moves of the outbox page. Their events come from comparing both databases before and after.
 
-use acta_core::relay::MAX_REFUSALS;
+use acta_core::loops::relay::MAX_REFUSALS;
 use acta_core::{Error, Result};
 
 use super::moves::ShopMove;

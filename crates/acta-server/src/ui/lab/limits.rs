@@ -1,6 +1,6 @@
 //! The limits on the board of the concurrency and rate page.
 
-use acta_core::limit::{Limit, Quota, Rate};
+use acta_core::model::{Limit, Quota, Rate};
 use acta_core::{Job, Result};
 
 use super::sandbox::{QUEUE, Sandbox, name_of};

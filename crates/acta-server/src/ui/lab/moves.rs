@@ -1,6 +1,6 @@
 //! What a reader can do, and how a URL encodes it: `add-A-90.claim-1.tick-10`.
 
-use acta_core::store::Action;
+use acta_core::interface::Action;
 use acta_core::{Error, Json, Name, Result};
 
 use super::flows::FlowMove;

@@ -2,8 +2,7 @@
 
 use acta::Ledger;
 use acta::outbox;
-use acta_core::internal::Delivery;
-use acta_core::relay::RelayLease;
+use acta_core::loops::relay::{Delivery, RelayLease};
 use acta_core::{Error, Result};
 
 use super::shop::Shop;

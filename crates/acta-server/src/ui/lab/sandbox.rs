@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
-use acta_core::store::{Action, JobBatch, JobQuery, JobSpec, Operation};
+use acta_core::interface::{Action, JobBatch, JobQuery, Operation};
+use acta_core::model::JobSpec;
 use acta_core::{
     Backoff, Clock, Definition, Error, Job, JobId, Json, Label, ManualClock, Name, Namespace, QueueConfig, Result,
     Span, State, Store, Timestamp,
 };
-use acta_store::internal::memory_store;
+use acta_store::memory_store;
 
 use super::moves::{JobMove, Move};
 use super::scan::Scan;

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use acta_core::store::{LeftOut, Trace};
+use acta_core::interface::{LeftOut, Trace};
 use acta_core::{Job, Result, State};
 
 use super::board::reason;

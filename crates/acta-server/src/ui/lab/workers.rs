@@ -1,11 +1,10 @@
 //! Workers that the reader operates, one store call at a time.
 
-use acta_core::StoreExt as _;
-use acta_core::job::FailureKind;
-use acta_core::store::{
+use acta_core::interface::{
     Claim, ClaimOutcome, Claimant, Failure, Heartbeats, JobUpdate, Outcome, Report, Settlement, Wave,
 };
-use acta_core::{Error, JobId, Json, Label, Name, Result, State};
+use acta_core::model::FailureKind;
+use acta_core::{Error, JobId, Json, Label, Name, Result, State, StoreExt as _};
 
 use super::moves::{SIGNAL, WorkerMove};
 use super::sandbox::{Sandbox, name_of};

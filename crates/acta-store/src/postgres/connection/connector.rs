@@ -21,7 +21,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::sameness::Sameness;
 use super::silence::Traffic;
 use super::url::{CONNECT_TIMEOUT, Url};
-use crate::internal::health::Health;
+use crate::health::Health;
 use crate::postgres::codec::get;
 use crate::postgres::errors;
 use crate::random::system_random;

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use acta_core::Result;
 use tokio_postgres::Client;
 
-use crate::internal::replaced;
 use crate::postgres::codec::get;
 use crate::postgres::session::statement;
+use crate::replaced;
 
 #[derive(Default)]
 pub(crate) struct Sameness {

@@ -1,15 +1,15 @@
 //! sqlx.
 
-use acta_core::store::{Enqueued, JobBatch, Settlement};
+use acta_core::interface::{Enqueued, JobBatch, Settlement};
 use acta_core::{Definition, Error, Json, Namespace, Result};
 use sqlx::Row as _;
 use sqlx::postgres::{PgConnection, PgDatabaseError, PgRow};
 
 use crate::Opened;
 use crate::caller::{Caller, Sealed};
-use crate::internal::{CallerStep, StepConnection};
 use crate::postgres::caller::{self, COMPLETE, CallerContext, ClaimColumns, STATEMENT, STEP};
 use crate::postgres::errors::{self, ServerError};
+use crate::{CallerStep, StepConnection};
 
 impl Sealed for PgConnection {}
 

@@ -1,16 +1,16 @@
 //! tokio-postgres.
 
-use acta_core::store::{Enqueued, JobBatch, Settlement};
+use acta_core::interface::{Enqueued, JobBatch, Settlement};
 use acta_core::{Definition, Error, Json, Namespace, Result};
 use tokio_postgres::{Client, Row, Transaction};
 
 use crate::Opened;
 use crate::caller::{Caller, Sealed};
-use crate::internal::{CallerStep, StepConnection};
 use crate::postgres::caller::{self, COMPLETE, CallerContext, ClaimColumns, STATEMENT, STEP};
 use crate::postgres::codec::get;
 use crate::postgres::errors;
 use crate::postgres::session::params;
+use crate::{CallerStep, StepConnection};
 
 macro_rules! callers {
     ($($connection:ty),+) => {$(

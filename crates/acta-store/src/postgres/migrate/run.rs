@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use acta_core::policy::WORKER_LOST;
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
+use acta_core::model::WORKER_LOST;
 use acta_core::{Format, Result};
 use tokio::time::{Instant, sleep, timeout};
 

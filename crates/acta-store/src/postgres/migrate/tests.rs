@@ -4,7 +4,7 @@ mod stage;
 
 use std::time::Duration;
 
-use acta_core::store::{Record, RecordKind};
+use acta_core::interface::{Record, RecordKind};
 use acta_core::{Format, Process, Store as _};
 use acta_testkit::postgres::{Database, Server, sql};
 use futures_util::future::join_all;

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::history::Entry;
-use acta_core::internal::Cut;
-use acta_core::internal::life::{EntryTimes, StepTimes};
-use acta_core::internal::steps::StepCounts;
-use acta_core::job::{LaneNumber, Tally};
-use acta_core::limit::Throttle;
-use acta_core::rows::{KeyRecord, Lane, Queue, Rows, Tallies};
-use acta_core::stats::{Flow, Minute, Registered};
-use acta_core::store::{Record, RecordKind};
+use acta_core::interface::{Record, RecordKind};
+use acta_core::model::steps::StepCounts;
+use acta_core::model::{
+    Entry, EntryTimes, Flow, KeyRecord, Lane, LaneNumber, Minute, Queue, Registered, StepTimes, Tallies, Tally,
+    Throttle,
+};
+use acta_core::rules::Rows;
+use acta_core::rules::journal::Cut;
 use acta_core::{
     Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, Namespace, QueueConfig, Result, Timestamp,
 };
@@ -24,7 +23,7 @@ use crate::postgres::session::{params, statement};
 use crate::postgres::{admin, limits, records};
 
 impl Rows for PgRows<'_> {
-    fn links(&mut self) -> &mut dyn acta_core::internal::links::Links {
+    fn links(&mut self) -> &mut dyn acta_core::rules::links::Links {
         self
     }
 
@@ -186,7 +185,7 @@ impl Rows for PgRows<'_> {
         self.index_handled(row, mark.is_some())
     }
 
-    fn save_interruptions(&mut self, row: u64, counts: Option<&acta_core::history::Interruptions>) -> Result<()> {
+    fn save_interruptions(&mut self, row: u64, counts: Option<&acta_core::model::Interruptions>) -> Result<()> {
         self.save_attribute(row, "interruptions", counts.map(|counts| serde_json::json!(counts).to_string()).as_deref())
     }
 
@@ -528,11 +527,11 @@ impl Rows for PgRows<'_> {
         None
     }
 
-    fn parking(&mut self) -> Option<&mut dyn acta_core::rows::Parking> {
+    fn parking(&mut self) -> Option<&mut dyn acta_core::rules::Parking> {
         None
     }
 
-    fn measure(&mut self, _: Timestamp, _: acta_core::trend::Measures) {}
+    fn measure(&mut self, _: Timestamp, _: acta_core::model::Measures) {}
 
     fn wake(&mut self) {}
 

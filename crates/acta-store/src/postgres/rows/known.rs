@@ -5,11 +5,8 @@
 
 use std::collections::HashMap;
 
-use acta_core::history::Entry;
-use acta_core::internal::steps::StepCounts;
-use acta_core::job::LaneNumber;
-use acta_core::rows::{KeyRecord, Lane};
-use acta_core::workflow::LinkStatus;
+use acta_core::model::steps::StepCounts;
+use acta_core::model::{Entry, KeyRecord, Lane, LaneNumber, LinkStatus};
 use acta_core::{Detail, Identity, JobId, JobState, Label};
 
 use super::writes::Write;

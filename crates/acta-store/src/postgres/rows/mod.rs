@@ -9,8 +9,7 @@ mod writes;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta_core::job::Tally;
-use acta_core::rows::{KeyRecord, Lane, Queue};
+use acta_core::model::{KeyRecord, Lane, Queue, Tally};
 use acta_core::{Job, JobState, Label, Name, Result, Span, Timestamp, Traceparent};
 
 use super::codec::{self, get};
@@ -110,7 +109,7 @@ impl<'s> PgRows<'s> {
                 backoff => TEXT,
                 identity.lease.map(Span::as_millis) => INT8,
                 identity.traceparent.as_ref().map(Traceparent::as_str) => TEXT,
-                acta_core::internal::encode_attributes(&identity.attributes) => TEXT,
+                acta_core::model::encode_attributes(&identity.attributes) => TEXT,
             ],
         )?;
         let cells = Cells::of(job_state);

@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use acta_core::internal::steps::StepCounts;
-use acta_core::job::LaneNumber;
-use acta_core::rows::{KeyRecord, Lane};
-use acta_core::workflow::LinkStatus;
+use acta_core::model::steps::StepCounts;
+use acta_core::model::{KeyRecord, Lane, LaneNumber, LinkStatus};
 use acta_core::{Identity, JobId, JobState, Label, Result, State};
 use tokio_postgres::Row;
 

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use acta_core::job::LaneNumber;
-use acta_core::rows::{KeyRecord, Lane};
+use acta_core::model::{KeyRecord, Lane, LaneNumber};
 use acta_core::{Detail, JobState, Label, Result};
 use tokio_postgres::types::Type;
 

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use acta_core::internal::{failure_queue, join_config, sharing, successor_lanes};
-use acta_core::job::LaneNumber;
-use acta_core::memory::{Common, Contents};
-use acta_core::rows::{KeyRecord, Lane, Queue};
-use acta_core::store::{JobBatch, JobSpec, Openness};
+use acta_core::interface::{Common, Contents, JobBatch, Openness};
+use acta_core::model::{
+    JobSpec, KeyRecord, Lane, LaneNumber, Queue, failure_queue, join_config, sharing, successor_lanes,
+};
 use acta_core::{Definition, Error, Format, Job, JobId, Label, Name, Namespace, QueueConfig, Result, State, Timestamp};
 
 use super::values::{SqlExecutor, Value, Values, cell, first, number, one, text, unreadable, whole};

@@ -12,7 +12,7 @@ mod values;
 use std::path::Path;
 use std::sync::PoisonError;
 
-use acta_core::store::{Enqueued, JobBatch, Settlement};
+use acta_core::interface::{Enqueued, JobBatch, Settlement};
 use acta_core::{Definition, MemoryQueue, Namespace, Result, Rules};
 
 use super::session::Environment;

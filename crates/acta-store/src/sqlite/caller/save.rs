@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::job::LaneNumber;
-use acta_core::memory::Contents;
-use acta_core::rows::Rows;
+use acta_core::interface::Contents;
+use acta_core::model::LaneNumber;
+use acta_core::rules::Rows;
 use acta_core::{Detail, Job, Json, MemoryQueue, Name, Result};
 
 use super::load::{Snapshot, lane};

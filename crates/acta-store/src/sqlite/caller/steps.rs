@@ -2,21 +2,21 @@
 
 use std::path::Path;
 
-use acta_core::internal::life::StepTimes;
-use acta_core::internal::steps::{StepCounts, StepName, short};
+use acta_core::interface::{Claimant, Found};
+use acta_core::model::StepTimes;
+use acta_core::model::steps::{StepCounts, StepName, short};
 use acta_core::rules::Refusal;
 use acta_core::rules::files::check_claim;
-use acta_core::store::{Claimant, Found};
 use acta_core::{Error, Json, Result};
 
 use super::load::Snapshot;
 use super::values::{SqlExecutor, Values, first, one, text, unreadable};
-use crate::internal::{CANCELLED, CallerStep, StepAction};
 use crate::sqlite::codec::{self, Cell};
 use crate::sqlite::connection::statement;
 use crate::sqlite::session::Environment;
+use crate::{CANCELLED, CallerStep, StepAction};
 
-/// See [`StepConnection::ledger_step`](crate::internal::StepConnection::ledger_step).
+/// See [`StepConnection::ledger_step`](crate::StepConnection::ledger_step).
 pub(in crate::sqlite) async fn step(
     executor: &mut impl SqlExecutor,
     (path, environment): (&Path, &Environment),

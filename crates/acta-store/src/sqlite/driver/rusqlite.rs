@@ -4,16 +4,16 @@ use std::future::Future;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use acta_core::store::{Enqueued, JobBatch, Settlement};
+use acta_core::interface::{Enqueued, JobBatch, Settlement};
 use acta_core::{Definition, Error, Json, Namespace, Result};
 use rusqlite::types::ValueRef;
 use rusqlite::{Row, Transaction};
 
 use super::{of_caller, store_of};
-use crate::internal::{CallerStep, StepConnection};
 use crate::sqlite::caller::{self, Request, SqlExecutor, Value};
 use crate::sqlite::codec::{self, Cell};
 use crate::sqlite::connection::Statement;
+use crate::{CallerStep, StepConnection};
 use crate::{Opened, SqliteStore};
 
 impl SqliteStore {
@@ -31,7 +31,6 @@ impl SqliteStore {
     }
 
     /// Applies a settlement whose outcome is a success.
-    #[doc(hidden)]
     pub fn complete_on(&self, transaction: &Transaction<'_>, queue: &Namespace, success: &Settlement) -> Result<()> {
         self.run_on(transaction, Request::Complete(queue, success)).map(drop)
     }

@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use acta_core::store::{Enqueued, JobBatch, Settlement};
+use acta_core::interface::{Enqueued, JobBatch, Settlement};
 use acta_core::{Definition, Error, Json, Namespace, Result};
 use sqlx::sqlite::{SqliteConnection, SqliteRow};
 use sqlx::{Connection as _, Row as _, TypeInfo as _, ValueRef as _};
@@ -10,10 +10,10 @@ use sqlx::{Connection as _, Row as _, TypeInfo as _, ValueRef as _};
 use super::{of_caller, store_of};
 use crate::Opened;
 use crate::caller::{Caller, Sealed};
-use crate::internal::{CallerStep, StepConnection};
 use crate::sqlite::caller::{self, Request, SqlExecutor, Value};
 use crate::sqlite::codec::Cell;
 use crate::sqlite::connection::Statement;
+use crate::{CallerStep, StepConnection};
 
 impl Sealed for SqliteConnection {}
 

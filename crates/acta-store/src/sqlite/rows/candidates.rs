@@ -1,7 +1,7 @@
 //! Jobs that are due or can be claimed.
 
-use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::rows::Rows;
+use acta_core::model::MAX_BYTES_PER_CALL;
+use acta_core::rules::Rows;
 use acta_core::{Identity, JobState, Name, Result, Timestamp};
 use rusqlite::Row;
 

@@ -1,10 +1,9 @@
 //! Events, signals and saved steps.
 
-use acta_core::history::Entry;
-use acta_core::internal::Cut;
-use acta_core::internal::life::EntryTimes;
-use acta_core::internal::steps::StepCounts;
-use acta_core::rows::Rows;
+use acta_core::model::steps::StepCounts;
+use acta_core::model::{Entry, EntryTimes};
+use acta_core::rules::Rows;
+use acta_core::rules::journal::Cut;
 use acta_core::{Json, Label, Name, Result};
 use rusqlite::Row;
 

@@ -1,6 +1,6 @@
 //! Jobs: their identity, state and details.
 
-use acta_core::rows::Rows;
+use acta_core::rules::Rows;
 use acta_core::{Detail, Identity, JobId, JobState, Json, Name, Result};
 use rusqlite::Row;
 

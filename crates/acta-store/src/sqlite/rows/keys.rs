@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use acta_core::rows::{KeyRecord, Rows};
+use acta_core::model::KeyRecord;
+use acta_core::rules::Rows;
 use acta_core::{Label, Result, Timestamp};
 use rusqlite::Row;
 

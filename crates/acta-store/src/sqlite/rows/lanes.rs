@@ -1,7 +1,6 @@
 //! Lanes.
 
-use acta_core::job::LaneNumber;
-use acta_core::rows::Lane;
+use acta_core::model::{Lane, LaneNumber};
 use acta_core::{Label, Result};
 use rusqlite::Row;
 

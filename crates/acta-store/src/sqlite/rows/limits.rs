@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::{self, MAX_PARKED};
-use acta_core::limit::Throttle;
-use acta_core::rows::Rows;
+use acta_core::interface::MAX_PARKED;
+use acta_core::model::Throttle;
+use acta_core::model::has_partitions;
+use acta_core::rules::Rows;
+use acta_core::rules::turns::TURN_PREFIX;
 use acta_core::{JobId, Namespace, QueueConfig, Result};
 use rusqlite::Row;
 
@@ -26,10 +28,10 @@ fn key_or_derived(
     stored: Option<String>,
     config: &QueueConfig,
 ) -> Result<Option<String>> {
-    if let Some(key) = stored.filter(|key| !key.starts_with(internal::TURN_PREFIX)) {
+    if let Some(key) = stored.filter(|key| !key.starts_with(TURN_PREFIX)) {
         return Ok((!key.is_empty()).then_some(key));
     }
-    let job = if internal::has_partitions(config) { rows.identity(row)? } else { rows.outline(row)? };
+    let job = if has_partitions(config) { rows.identity(row)? } else { rows.outline(row)? };
     Ok(config.limit_key(&job))
 }
 

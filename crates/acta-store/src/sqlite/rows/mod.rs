@@ -9,15 +9,14 @@ mod limits;
 
 use std::collections::BTreeMap;
 
-use acta_core::history::Entry;
-use acta_core::internal::Cut;
-use acta_core::internal::life::{EntryTimes, StepTimes};
-use acta_core::internal::steps::StepCounts;
-use acta_core::job::{LaneNumber, Tally};
-use acta_core::limit::Throttle;
-use acta_core::rows::{KeyRecord, Lane, Parking, Queue, Rows, Tallies};
-use acta_core::stats::{Flow, Minute, Registered};
-use acta_core::store::{Record, RecordKind};
+use acta_core::interface::{Record, RecordKind};
+use acta_core::model::steps::StepCounts;
+use acta_core::model::{
+    Entry, EntryTimes, Flow, KeyRecord, Lane, LaneNumber, Minute, Queue, Registered, StepTimes, Tallies, Tally,
+    Throttle,
+};
+use acta_core::rules::journal::Cut;
+use acta_core::rules::{Parking, Rows};
 use acta_core::{
     Definition, Detail, Identity, Job, JobId, JobState, Json, Label, Name, Namespace, QueueConfig, Result, Timestamp,
 };
@@ -190,7 +189,7 @@ impl Rows for SqlRows<'_, '_> {
         records::put(self.session.db, &record)
     }
 
-    fn links(&mut self) -> &mut dyn acta_core::internal::links::Links {
+    fn links(&mut self) -> &mut dyn acta_core::rules::links::Links {
         self
     }
 
@@ -290,7 +289,7 @@ impl Rows for SqlRows<'_, '_> {
         self.index_handled(row, mark.is_some())
     }
 
-    fn save_interruptions(&mut self, row: u64, counts: Option<&acta_core::history::Interruptions>) -> Result<()> {
+    fn save_interruptions(&mut self, row: u64, counts: Option<&acta_core::model::Interruptions>) -> Result<()> {
         let text = counts.map(|counts| serde_json::json!(counts).to_string());
         self.session.db.execute(statement!("save_attribute"), (row.cast_signed(), "interruptions", text)).map(drop)
     }
@@ -341,7 +340,7 @@ impl Rows for SqlRows<'_, '_> {
         self.session.flow(self.ns, minute, flow);
     }
 
-    fn measure(&mut self, minute: Timestamp, measures: acta_core::trend::Measures) {
+    fn measure(&mut self, minute: Timestamp, measures: acta_core::model::Measures) {
         self.session.measure(self.ns, minute, measures);
     }
 

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
-use acta_core::StoreExt as _;
-use acta_core::store::{Claim, ClaimOutcome, Claimant, JobBatch, JobSpec, Outcome, Settlement, Wave};
-use acta_core::{Clock, Job, JobId, Json, Label, Namespace, Result, State, Store, SystemClock};
+use acta_core::interface::{Claim, ClaimOutcome, Claimant, JobBatch, Outcome, Settlement, Wave};
+use acta_core::model::JobSpec;
+use acta_core::{Clock, Job, JobId, Json, Label, Namespace, Result, State, Store, StoreExt as _, SystemClock};
 use acta_store::{FileStore, SqliteStore, file, sqlite};
 
 /// The environment variable that holds a child's role.

@@ -1,7 +1,7 @@
 //! Checks that an outbox treats every spelling of a queue as one queue.
 
 use acta_core::Span;
-use acta_core::relay::Source;
+use acta_core::loops::relay::Source;
 
 /// `run` executes SQL in the outbox's database.
 pub(crate) async fn check(source: &dyn Source, run: impl Fn(&str)) {
@@ -16,7 +16,10 @@ pub(crate) async fn check(source: &dyn Source, run: impl Fn(&str)) {
         [one, other].into_iter().for_each(stage);
         assert_eq!(poll().await, [], "behind {one}");
 
-        assert_eq!(source.remove(&[acta_core::relay::Row { has_behind: true, ..rows[0].clone() }]).await.unwrap(), 1);
+        assert_eq!(
+            source.remove(&[acta_core::loops::relay::Row { has_behind: true, ..rows[0].clone() }]).await.unwrap(),
+            1
+        );
         let rest = poll().await;
         assert_eq!((rest.len(), rest[0].id), (3, rows[1].id), "after {one}");
         source.remove(&rest).await.unwrap();

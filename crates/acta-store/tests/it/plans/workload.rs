@@ -2,15 +2,14 @@
 
 use std::sync::{Arc, OnceLock};
 
-use acta_core::StoreExt as _;
-use acta_core::job::FailureKind;
-use acta_core::store::{
-    Action, Amendment, Amendments, Claim, ClaimOutcome, Claimant, Dedup, Failure, Heartbeats, Hold, JobBatch, JobSpec,
-    JobUpdate, Operation, Outcome, Report, RequestKey, Restart, Settlement, Wave,
+use acta_core::interface::{
+    Action, Amendment, Amendments, Claim, ClaimOutcome, Claimant, Failure, Heartbeats, Hold, JobBatch, JobUpdate,
+    LinkQuery, Operation, Outcome, Relation, Report, RequestKey, Restart, Settlement, Spawn, Wave, wait_for_children,
 };
-use acta_core::workflow::{LinkQuery, Relation, Spawn, wait_for_children};
+use acta_core::model::{Dedup, FailureKind, JobSpec};
 use acta_core::{
-    Clock, Job, Json, Label, ManualClock, Name, Namespace, QueueConfig, Seeded, Span, Store, SystemClock, Timestamp,
+    Clock, Job, Json, Label, ManualClock, Name, Namespace, QueueConfig, Seeded, Span, Store, StoreExt as _,
+    SystemClock, Timestamp,
 };
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Database, Server, sql};
@@ -149,7 +148,7 @@ impl Stage {
         self.add(jobs(2_000, |number| spec! { run_at: Some(self.later(86_400 * 365)), ..named(number) })).await;
         self.claim(1_000).await;
         self.add(jobs(3_000, plain)).await;
-        self.store.recover(queue(), acta_core::store::Contact::unbroken()).await.unwrap();
+        self.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
         sql(&self.url(), FOREIGN).unwrap();
     }
 
@@ -241,8 +240,11 @@ impl Stage {
         self.settle(&special, |number| self.outcome(number)).await;
         record_plans("settle, of all kinds");
         let wave = Self::wave(&exchanged, |_| Outcome::Succeeded(None));
-        let (_, answer) =
-            self.store.exchange(Some(wave), Self::asks(100), acta_core::store::ClaimOptions::default()).await.unwrap();
+        let (_, answer) = self
+            .store
+            .exchange(Some(wave), Self::asks(100), acta_core::interface::ClaimOptions::default())
+            .await
+            .unwrap();
         record_plans("exchange");
         let ClaimOutcome::Claimed(claimed) = answer.outcome else { panic!("{answer:?}") };
         let beats = claimed.iter().map(|job| (job.identity.id.clone(), Claimant::fence(job.standing.fence))).collect();
@@ -256,7 +258,7 @@ impl Stage {
             .exchange(
                 Some(Self::wave(&[], |_| Outcome::Release)),
                 Self::asks(100),
-                acta_core::store::ClaimOptions::new(Some("key".into()), false),
+                acta_core::interface::ClaimOptions::new(Some("key".into()), false),
             )
             .await
             .unwrap();
@@ -272,7 +274,7 @@ impl Stage {
         self.store.claim(Claim { why: true, ..Self::asks(1) }).await.unwrap();
         record_plans("claim under a limit, and the reason for an empty one");
         self.clock.advance_ms(700_000);
-        self.store.recover(queue(), acta_core::store::Contact::unbroken()).await.unwrap();
+        self.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
         record_plans("recover and tend: schedules, leases, expiries, waits");
         self.clock.advance_ms(31 * 86_400_000);
         self.store.prune(queue(), 100).await.unwrap();
@@ -345,7 +347,7 @@ impl Stage {
                 store.amend(Amendments::new(flows.clone(), resume)).await.unwrap().remove(0).unwrap();
             }
             store.notified_queues().await.unwrap();
-            store.recover(flows.clone(), acta_core::store::Contact::unbroken()).await.unwrap();
+            store.recover(flows.clone(), acta_core::interface::Contact::unbroken()).await.unwrap();
         }
         self.clock.advance_ms(100 * 86_400_000);
         assert!(store.prune(flows, 100).await.unwrap().0 > 0);
@@ -370,7 +372,7 @@ impl Stage {
         }
         store.job(id()).await.unwrap();
         store.history(id()).await.unwrap();
-        store.life(id(), acta_core::internal::life::LifeParts::Signals).await.unwrap();
+        store.life(id(), acta_core::interface::LifeParts::Signals).await.unwrap();
         store.steps(id()).await.unwrap();
         store.diagnose(id()).await.unwrap();
         store.key_records(queue(), vec![Label::trusted("key 7")]).await.unwrap();
@@ -380,7 +382,7 @@ impl Stage {
         store.add_request(JobBatch::new(queue(), jobs(2, plain)), key).await.unwrap();
         store.check_writable().await.unwrap();
         for descending in [false, true] {
-            let mut query = acta_core::store::RecordQuery::new(acta_core::store::RecordKind::Receipt, 10);
+            let mut query = acta_core::interface::RecordQuery::new(acta_core::interface::RecordKind::Receipt, 10);
             query.descending = descending;
             store.record_page(query).await.unwrap();
         }

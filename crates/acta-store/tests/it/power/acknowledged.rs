@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta_core::store::Found;
+use acta_core::interface::Found;
 use acta_core::{JobId, State};
 
 /// The acknowledged state of one job.

@@ -8,12 +8,11 @@ use std::io::{BufRead, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use acta_core::StoreExt as _;
-use acta_core::job::FailureKind;
-use acta_core::store::{
-    Action, Claim, ClaimOutcome, Claimant, Failure, JobBatch, JobSpec, Operation, Outcome, Settlement, Wave,
+use acta_core::interface::{
+    Action, Claim, ClaimOutcome, Claimant, Failure, JobBatch, Operation, Outcome, Settlement, Wave,
 };
-use acta_core::{Error, Job, JobId, Label, ManualClock, Result, Seeded, State, Store, Timestamp};
+use acta_core::model::{FailureKind, JobSpec};
+use acta_core::{Error, Job, JobId, Label, ManualClock, Result, Seeded, State, Store, StoreExt as _, Timestamp};
 use acta_store::sqlite::Synchronous;
 use acta_store::{FileStore, SqliteStore, file, sqlite};
 use acta_testkit::block_on;

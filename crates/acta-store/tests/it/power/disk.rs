@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use acta_core::Seeded;
-use acta_core::random::Random;
+use acta_core::value::Random;
 
 use super::trace::{Act, Record};
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use acta_core::Result;
-use acta_core::store::{Found, JobBatch};
+use acta_core::interface::{Found, JobBatch};
 use acta_testkit::fixture::{in_lane, namespace};
 use acta_testkit::{block_on, invariants};
 use tempfile::TempDir;

@@ -5,7 +5,8 @@ mod blocking;
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod waiting;
 
-use acta_core::store::{Claimant, Enqueued, JobBatch, JobSpec, Outcome, Settlement};
+use acta_core::interface::{Claimant, Enqueued, JobBatch, Outcome, Settlement};
+use acta_core::model::JobSpec;
 use acta_core::{Definition, Error, Json, Namespace, Result};
 use acta_store::Opened;
 use serde::Serialize;

@@ -1,6 +1,7 @@
 //! Transactional enqueue and completion with async drivers.
 
-use acta_core::store::{Enqueued, JobSpec};
+use acta_core::interface::Enqueued;
+use acta_core::model::JobSpec;
 use acta_core::{Error, Result};
 use acta_store::{Caller, Opened};
 use serde::Serialize;

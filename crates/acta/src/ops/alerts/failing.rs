@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::links::MAX_LISTED_DEPENDENTS;
-use acta_core::internal::robot_of;
-use acta_core::stats::first_minute;
-use acta_core::store::JobQuery;
-use acta_core::trend::Trend;
+use acta_core::interface::JobQuery;
+use acta_core::model::{Trend, first_minute, robot_of};
+use acta_core::rules::links::MAX_LISTED_DEPENDENTS;
 use acta_core::{Label, Result, State, Timestamp};
 
 use super::sampling::Samples;

@@ -11,7 +11,7 @@ mod waiting;
 
 use std::time::Duration;
 
-use acta_core::trend::Trend;
+use acta_core::model::Trend;
 use acta_core::{JobId, Label, Name, Namespace, Result};
 pub use failing::RecentAttempts;
 use serde::{Deserialize, Serialize};

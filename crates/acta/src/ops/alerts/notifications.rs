@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::store::{Dedup, JobSpec, RecordKind};
+use acta_core::interface::RecordKind;
+use acta_core::model::{Dedup, JobSpec};
 use acta_core::{Backoff, Family, Json, Label, Name, Namespace, Result, Span, Timestamp};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

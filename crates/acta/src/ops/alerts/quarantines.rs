@@ -1,8 +1,8 @@
 //! The quarantined rows of outboxes that only private servers relay. Those record the counts in the ledger.
 
 use acta_core::Result;
-use acta_core::internal::sha256;
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
+use acta_core::value::sha256;
 
 use super::Alert;
 use crate::Ledger;

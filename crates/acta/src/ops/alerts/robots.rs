@@ -1,9 +1,6 @@
 //! Alerts about robots: suspended, paused, hung, gone, or unable to run their jobs.
 
-use acta_core::history::EndReason;
-use acta_core::internal::robot_of;
-use acta_core::policy::WORKER_LOST;
-use acta_core::stats::Registered;
+use acta_core::model::{EndReason, Registered, WORKER_LOST, robot_of};
 use acta_core::{JobId, JobState, Result, Span, State, Timestamp};
 
 use super::sampling::Samples;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::store::JobQuery;
+use acta_core::interface::JobQuery;
 use acta_core::{Namespace, Result, State};
 
 use crate::Ledger;

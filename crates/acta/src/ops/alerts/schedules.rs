@@ -1,6 +1,6 @@
 //! Alerts about schedules.
 
-use acta_core::store::JobQuery;
+use acta_core::interface::JobQuery;
 use acta_core::{Result, State};
 
 use super::{Alert, AlertKind, optional};
@@ -56,7 +56,7 @@ async fn latest_finished(ledger: &Ledger, status: &ScheduleStatus, last: &JobVie
     let mut query =
         JobQuery::new().queue(&last.namespace).after(Some(last.job.row)).without_payloads().limit(SAMPLED_JOBS);
     query.name.clone_from(&last.job.identity.name);
-    let prefix = format!("{}{}:", acta_core::internal::SCHEDULE_PREFIX, status.schedule.name);
+    let prefix = format!("{}{}:", acta_core::model::SCHEDULE_PREFIX, status.schedule.name);
     let is_own =
         |job: &JobView| job.job.identity.dedup_key.as_ref().is_some_and(|key| key.as_str().starts_with(&prefix));
     Ok(ledger.jobs().list(query).await?.jobs.into_iter().find(|job| job.state().is_final() && is_own(job)))

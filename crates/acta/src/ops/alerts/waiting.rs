@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use acta_core::explain::LaneView;
-use acta_core::store::JobQuery;
+use acta_core::interface::JobQuery;
+use acta_core::model::LaneView;
 use acta_core::{Namespace, Result, Span, State, Timestamp};
 
 use super::sampling::Samples;

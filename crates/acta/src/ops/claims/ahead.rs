@@ -1,10 +1,7 @@
 //! What a worker asks about the jobs that it has claimed ahead and not yet started.
 
-use acta_core::history::EndReason;
-use acta_core::internal::Interruption;
-use acta_core::job::FailureKind;
-use acta_core::limit::Limit;
-use acta_core::store::{Amendment, Amendments, Claimant, Outcome};
+use acta_core::interface::{Amendment, Amendments, Claimant, Interruption, Outcome};
+use acta_core::model::{EndReason, FailureKind, Limit};
 use acta_core::{JobId, Result};
 
 use super::Claims;

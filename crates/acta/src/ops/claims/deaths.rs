@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::{HolderId, check_size};
-use acta_core::policy::WORKER_LOST;
-use acta_core::store::{Amendment, Found, JobQuery, RecordKind};
+use acta_core::interface::{Amendment, Found, JobQuery, RecordKind};
+use acta_core::model::{HolderId, WORKER_LOST};
+use acta_core::value::check_size;
 use acta_core::{JobId, Label, Namespace, Result, State, Timestamp};
 use tokio::time::Instant;
 

@@ -2,8 +2,8 @@
 
 use crate::Ledger;
 use crate::access::grants::Right;
-use acta_core::explain::CauseCode;
-use acta_core::store::{Found, JobQuery};
+use acta_core::interface::{Found, JobQuery};
+use acta_core::model::CauseCode;
 use acta_core::{Name, Namespace, Result, State};
 
 use crate::ops::{CallerOps, SummaryOptions};

@@ -13,19 +13,14 @@ pub(crate) mod workers;
 
 use std::time::Duration;
 
-use acta_core::StoreExt as _;
-use acta_core::history::EndReason;
-use acta_core::internal::life::Period;
-use acta_core::internal::{HolderId, NextOutlook, cut_short};
-use acta_core::rules::Refusal;
-use acta_core::stats::Presence;
-use acta_core::store::{
-    Beat, Claim, ClaimOptions, ClaimOutcome, Claimant, EmptyClaim, Heartbeats, JobUpdate, Outcome, Report,
-    SettleAnswer, Settlement, Wave,
+use acta_core::interface::{
+    Beat, Claim, ClaimOptions, ClaimOutcome, Claimant, EmptyClaim, Heartbeats, JobUpdate, NextOutlook, Outcome, Report,
+    SettleAnswer, Settlement, Spawn, Spawned, Wave, cut_short,
 };
-use acta_core::workflow::{Spawn, Spawned};
-use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span};
-use acta_store::internal::health::Recurring;
+use acta_core::model::{EndReason, HolderId, Period, Presence};
+use acta_core::rules::Refusal;
+use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span, StoreExt as _};
+use acta_store::health::Recurring;
 use tokio::time::Instant;
 
 use self::verdicts::EmptyDetails;
@@ -252,7 +247,7 @@ impl Claims {
         claimant: Claimant,
         mut update: JobUpdate,
         ran: Option<Period>,
-    ) -> Result<acta_core::store::Reported> {
+    ) -> Result<acta_core::interface::Reported> {
         self.0.ledger.encryption().encrypt_update(id, &mut update)?;
         let report = Report { namespace: self.0.namespace.clone(), id: id.clone(), claimant, news: update };
         self.0.ledger.store().report(report, ran).await

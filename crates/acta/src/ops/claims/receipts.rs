@@ -1,7 +1,7 @@
 //! Claims that are safe to repeat under an idempotency key.
 
-use acta_core::internal::receipt::{NOT_REPEATED, Receipt};
-use acta_core::store::{Claim, ClaimOptions, ClaimOutcome, Claimant, Outlook, RecordKind, SettleAnswer, Wave};
+use acta_core::interface::receipt::{NOT_REPEATED, Receipt};
+use acta_core::interface::{Claim, ClaimOptions, ClaimOutcome, Claimant, Outlook, RecordKind, SettleAnswer, Wave};
 use acta_core::{Job, Label, Result, Span};
 
 use crate::Ledger;

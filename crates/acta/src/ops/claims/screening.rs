@@ -1,10 +1,10 @@
 //! Keeps claimed jobs from their robot if they do not fit their queue's schema, cannot be decrypted, or belong to a
 //! cancelled import.
 
-use acta_core::job::FailureKind;
-use acta_core::store::{Amendment, Claimant, Failure, Outcome, Settlement};
+use acta_core::interface::{Amendment, Claimant, Failure, Outcome, Settlement};
+use acta_core::model::FailureKind;
 use acta_core::{Job, Namespace, Result};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 
 use crate::Ledger;
 use crate::encryption::undecrypted;

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::explain::Suspension;
-use acta_core::internal::{cut_short, if_found};
-use acta_core::limit::LimitUsage;
-use acta_core::store::{EmptyClaim, EmptyReason};
+use acta_core::interface::{EmptyClaim, EmptyReason, cut_short};
+use acta_core::model::{LimitUsage, Suspension};
+use acta_core::value::if_found;
 use acta_core::{Namespace, Result, Timestamp};
 use serde::Serialize;
 

@@ -5,10 +5,9 @@ use std::hash::BuildHasher as _;
 use std::ops::Deref;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use acta_core::internal::gate::Gate;
-use acta_core::policy::{WORKER_KEPT, WORKER_LOST};
-use acta_core::stats::{Activity, WorkerView};
-use acta_core::store::{Found, JobQuery, QueueFilter, RecordKind};
+use acta_core::interface::{Found, JobQuery, QueueFilter, RecordKind};
+use acta_core::model::gate::Gate;
+use acta_core::model::{Activity, WORKER_KEPT, WORKER_LOST, WorkerView};
 use acta_core::{Job, Label, Name, Namespace, Result, State, Timestamp};
 use serde::Serialize;
 

@@ -2,11 +2,10 @@
 
 use std::collections::HashMap;
 
-use acta_core::StoreExt as _;
-use acta_core::internal::envelope::is_encrypted;
-use acta_core::internal::{Hit, Search};
-use acta_core::store::JobQuery;
-use acta_core::{JobId, Json, Result};
+use acta_core::interface::JobQuery;
+use acta_core::model::search::{Hit, Search};
+use acta_core::value::envelope::is_encrypted;
+use acta_core::{JobId, Json, Result, StoreExt as _};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 

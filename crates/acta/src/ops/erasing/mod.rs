@@ -5,9 +5,9 @@ mod traces;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use acta_core::internal::failure_queue;
-use acta_core::internal::gate::Gate;
-use acta_core::store::{Amendment, JobQuery, Operated};
+use acta_core::interface::{Amendment, JobQuery, Operated};
+use acta_core::model::failure_queue;
+use acta_core::model::gate::Gate;
 use acta_core::{Error, JobId, Namespace, Result};
 
 use super::alerts::notifications;

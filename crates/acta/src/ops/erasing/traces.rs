@@ -2,8 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use acta_core::internal::{TURN_PREFIX, scalar_at};
-use acta_core::store::{Action, Amendment, JobQuery, Operation, RecordKind};
+use acta_core::interface::{Action, Amendment, JobQuery, Operation, RecordKind};
+use acta_core::rules::turns::TURN_PREFIX;
+use acta_core::value::pointer::scalar_at;
 use acta_core::{JobId, Namespace, QueueConfig, Result};
 use serde_json::Value;
 

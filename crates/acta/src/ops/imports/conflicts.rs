@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use acta_core::internal::mark_handled;
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
+use acta_core::model::mark_handled;
 use acta_core::{JobId, Json, Label, Name, Namespace, Result};
 use serde::{Deserialize, Serialize};
 

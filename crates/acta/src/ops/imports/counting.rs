@@ -1,8 +1,8 @@
 //! An import's progress. Its record keeps the latest count, so that all processes share the work.
 
-use acta_core::store::JobQuery;
+use acta_core::interface::JobQuery;
 use acta_core::{Job, Result, State, Timestamp};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 
 use super::{Import, ImportCounts, SKEW_MS};
 use crate::ops::{CallerOps, JobView};

@@ -1,7 +1,7 @@
 //! A queue's import mapping, stored so that the next upload is read the same way.
 
-use acta_core::internal::bounded;
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
+use acta_core::model::bounded;
 use acta_core::{Error, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -15,7 +15,7 @@ pub(super) mod ties;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use acta_core::store::{Amendment, JobQuery, RecordKind};
+use acta_core::interface::{Amendment, JobQuery, RecordKind};
 use acta_core::{Error, Handled, Identity, Json, Label, Name, Namespace, Result, State, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;

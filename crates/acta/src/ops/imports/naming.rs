@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use acta_core::internal::sha256;
-use acta_core::store::{JobQuery, RecordKind};
+use acta_core::interface::{JobQuery, RecordKind};
+use acta_core::value::sha256;
 use acta_core::{Name, Namespace, Result};
 
 use super::{IMPORTS, KEPT_MS};

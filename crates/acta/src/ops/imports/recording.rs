@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use acta_core::internal::set_import;
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
+use acta_core::model::set_import;
 use acta_core::{Error, Label, Name, Namespace, Result};
 
 use super::ties::Tie;

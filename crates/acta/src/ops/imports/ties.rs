@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
 use acta_core::{JobId, Label, Name, Namespace, Result};
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,8 @@
 //! Acting on one job, or on many.
 
-use acta_core::store::{Action, Amendment, Amendments, JobQuery, Operated, Operation, Restart};
+use acta_core::interface::{Action, Amendment, Amendments, JobQuery, Operated, Operation, Restart};
 use acta_core::{Error, Job, JobId, Json, Label, Name, Namespace, Result, State};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 
 use crate::access::grants::{Right, Scope};
 use crate::internal::text::CountExt;

@@ -1,8 +1,9 @@
 //! Adding jobs that have no Rust type.
 
-use acta_core::internal::envelope::is_encrypted;
-use acta_core::internal::has_value_at;
-use acta_core::store::{Delivered, Enqueued, JobBatch, JobQuery, JobSpec, RequestKey, Restart};
+use acta_core::interface::{Delivered, Enqueued, JobBatch, JobQuery, RequestKey, Restart};
+use acta_core::model::JobSpec;
+use acta_core::value::envelope::is_encrypted;
+use acta_core::value::pointer::has_value_at;
 use acta_core::{Error, JobId, Label, Name, Namespace, QueueConfig, Result, State, rules};
 use serde::Serialize;
 
@@ -275,7 +276,7 @@ impl Queue {
             .jobs
             .iter()
             .zip(unique)
-            .map(|(job, key)| Some((key.as_ref()?, rules::digest(&job.payload))))
+            .map(|(job, key)| Some((key.as_ref()?, acta_core::value::digest(&job.payload))))
             .collect();
         let delivered = store.add_request(batch, key).await?;
         let mut items: Vec<Added> = delivered.into_iter().map(added).collect::<Result<_>>()?;

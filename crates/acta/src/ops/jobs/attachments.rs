@@ -1,7 +1,8 @@
 //! Uploading and reading the files of jobs, a chunk at a time.
 
-use acta_core::internal::{hex, request_retention, sha256};
-use acta_core::store::{Claimant, FileStep, FileWrite, RecordKind};
+use acta_core::interface::{Claimant, FileStep, FileWrite, RecordKind};
+use acta_core::model::request_retention;
+use acta_core::value::{hex, sha256};
 use acta_core::{Attachment, AttachmentId, Error, FileName, JobId, Result};
 use sha2::{Digest, Sha256};
 

@@ -1,7 +1,7 @@
 //! Giving a job a new payload. If the job is an imported row, its key follows the columns that gave it.
 
-use acta_core::internal::envelope::is_encrypted;
-use acta_core::store::{Amendment, Operated};
+use acta_core::interface::{Amendment, Operated};
+use acta_core::value::envelope::is_encrypted;
 use acta_core::{Error, JobId, Namespace, Result};
 
 use crate::ops::Jobs;

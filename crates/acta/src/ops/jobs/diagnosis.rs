@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use acta_core::explain::{Cause, CauseCode, Diagnosis};
-use acta_core::history::EndReason;
+use acta_core::model::{Cause, CauseCode, Diagnosis, EndReason};
 use acta_core::{JobId, Name, Result};
 
 use crate::ops::claims::drains;

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
-use acta_core::internal::Signature;
-use acta_core::job::FailureKind;
-use acta_core::store::{Found, JobQuery, OpenFailure};
+use acta_core::interface::{Found, JobQuery, OpenFailure};
+use acta_core::model::FailureKind;
+use acta_core::model::grouping::Signature;
 use acta_core::{Error, JobId, Label, Namespace, Result, Timestamp};
 use serde::Serialize;
 

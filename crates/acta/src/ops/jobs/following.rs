@@ -7,9 +7,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use acta_core::store::{JobQuery, Settlement};
+use acta_core::interface::{JobQuery, Settlement};
 use acta_core::{Job, JobId, Namespace, Result};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::StoreExt as _;
-use acta_core::history::{Entry, EventKind};
-use acta_core::internal::life::{EntryTimes, Life, LifeParts, TimedStep};
-use acta_core::internal::steps::{CallId, StepName};
-use acta_core::{JobId, Label, Result, Timestamp};
+use acta_core::interface::{Life, LifeParts, TimedStep};
+use acta_core::model::steps::{CallId, StepName};
+use acta_core::model::{Entry, EntryTimes, EventKind};
+use acta_core::{JobId, Label, Result, StoreExt as _, Timestamp};
 
 use crate::ops::{HistoryEntry, Jobs};
 

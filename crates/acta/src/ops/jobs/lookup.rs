@@ -1,7 +1,7 @@
 //! Finding the job that a person means by an id or a key.
 
-use acta_core::internal::failure_queue;
-use acta_core::store::JobQuery;
+use acta_core::interface::JobQuery;
+use acta_core::model::failure_queue;
 use acta_core::{Error, JobId, Label, Name, Namespace, Result};
 
 use crate::access::grants::{Right, Scope};

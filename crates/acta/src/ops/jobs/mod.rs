@@ -22,10 +22,9 @@ mod wait_titles;
 
 use std::collections::{HashMap, HashSet};
 
-use acta_core::StoreExt as _;
-use acta_core::history::Entry;
-use acta_core::store::JobQuery;
-use acta_core::{Error, Family, JobId, Json, Label, Name, Namespace, Result};
+use acta_core::interface::JobQuery;
+use acta_core::model::Entry;
+use acta_core::{Error, Family, JobId, Json, Label, Name, Namespace, Result, StoreExt as _};
 
 use super::{BATCH, JobView, ScanProgress};
 use crate::Ledger;

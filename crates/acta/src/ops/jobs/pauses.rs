@@ -1,8 +1,8 @@
 //! Tells the time in which a job was paused from that in which it waited for a worker.
 
 use acta_core::Timestamp;
-use acta_core::history::{Entry, EventKind};
-use acta_core::internal::life::Life;
+use acta_core::interface::Life;
+use acta_core::model::{Entry, EventKind};
 
 use super::phases::Phase;
 

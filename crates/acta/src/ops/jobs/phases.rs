@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use acta_core::history::{EndReason, Entry, EventKind};
-use acta_core::internal::life::{EntryTimes, Life};
+use acta_core::interface::Life;
+use acta_core::model::{EndReason, Entry, EntryTimes, EventKind};
 use acta_core::{Job, Label, State, Timestamp};
 
 use super::life::{StepRun, claims_without_entry, holder_in, step_runs};

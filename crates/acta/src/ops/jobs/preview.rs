@@ -2,9 +2,8 @@
 
 use std::collections::HashMap;
 
-use acta_core::internal::is_replaced_by;
-use acta_core::policy::MAX_ENQUEUED;
-use acta_core::store::JobSpec;
+use acta_core::model::{JobSpec, MAX_ENQUEUED};
+use acta_core::rules::debounce::is_replaced_by;
 use acta_core::{Label, Name, Namespace, Result};
 use serde::Serialize;
 

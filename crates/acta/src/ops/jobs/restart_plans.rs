@@ -2,10 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use acta_core::StoreExt as _;
-use acta_core::internal::{Cut, has_history};
-use acta_core::store::Restart;
-use acta_core::{Error, JobId, Json, Result};
+use acta_core::interface::Restart;
+use acta_core::rules::journal::{Cut, has_history};
+use acta_core::{Error, JobId, Json, Result, StoreExt as _};
 use indexmap::IndexMap;
 
 use crate::internal::text::CountExt;

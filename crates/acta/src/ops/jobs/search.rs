@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use acta_core::internal::{Scan, page_bytes};
-use acta_core::store::{JobQuery, Sifted};
+use acta_core::interface::{JobQuery, Scan, Sifted, page_bytes};
 use acta_core::{Result, Timestamp};
 use serde::Serialize;
 use tokio::time::Instant;
@@ -47,7 +46,7 @@ impl Jobs {
                     let (row, created_at) = (job.row, job.identity.created_at);
                     found.jobs.push(candidate.into());
                     kept_bytes += bytes;
-                    if found.jobs.len() == wanted || kept_bytes >= acta_core::policy::MAX_BYTES_PER_CALL {
+                    if found.jobs.len() == wanted || kept_bytes >= acta_core::model::MAX_BYTES_PER_CALL {
                         (found.next, progress.jobs, progress.reached) =
                             (Some(row), progress.jobs + position, Some(created_at));
                         break 'pages;

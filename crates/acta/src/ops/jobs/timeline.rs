@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::history::{EndReason, Entry, EventKind};
-use acta_core::internal::life::Life;
+use acta_core::interface::Life;
+use acta_core::model::{EndReason, Entry, EventKind};
 use acta_core::{Job, Json, Label, State, Timestamp};
 
 use super::life::{StepRun, claims_without_entry, holder_in, step_before_loss, step_runs};

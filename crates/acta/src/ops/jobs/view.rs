@@ -2,10 +2,9 @@
 
 use std::ops::Deref;
 
-use acta_core::history::{EndReason, Entry, Interruptions};
-use acta_core::internal::gate::alone_until;
-use acta_core::job::Exception;
-use acta_core::store::Found;
+use acta_core::interface::Found;
+use acta_core::model::gate::alone_until;
+use acta_core::model::{EndReason, Entry, Exception, Interruptions};
 use acta_core::{Attributes, Handled, Item, Job, JobId, Json, Namespace, State, Timestamp};
 use serde::{Serialize, Serializer};
 
@@ -46,7 +45,7 @@ impl JobView {
 
     /// The job's optional attributes.
     pub fn attributes(&self) -> Attributes {
-        acta_core::internal::initial_attributes(&self.job.identity)
+        acta_core::model::initial_attributes(&self.job.identity)
     }
 
     /// The handled mark, if the job's failure was marked as handled.

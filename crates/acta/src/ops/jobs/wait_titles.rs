@@ -4,10 +4,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::iter::Peekable;
 
 use acta_core::Timestamp;
-use acta_core::internal::life::TimedStep;
-use acta_core::internal::steps::StepName;
-use acta_core::internal::{PlannedRetry, waits};
-use acta_core::job::Detail;
+use acta_core::interface::TimedStep;
+use acta_core::model::steps::StepName;
+use acta_core::model::{Detail, waits};
+use acta_core::rules::waits::PlannedRetry;
 
 /// What the steps say about the waits that the history has.
 pub(super) struct Waits<'j> {

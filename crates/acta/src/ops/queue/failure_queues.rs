@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use acta_core::internal::failure_queue::{self, ALL_JOBS, Notice, Withdrawal};
-use acta_core::store::{Action, Delivered, Operation, Record, RecordKind, RecordQuery};
+use acta_core::interface::{Action, Delivered, Operation, Record, RecordKind, RecordQuery};
+use acta_core::model::failure_queue;
+use acta_core::model::failure_queue::{ALL_JOBS, Notice, Withdrawal};
 use acta_core::{Name, Namespace, QueueConfig, Result};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 

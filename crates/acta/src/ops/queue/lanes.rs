@@ -2,8 +2,8 @@
 
 use std::ops::Deref;
 
-use acta_core::explain::LaneView;
-use acta_core::store::{Action, JobQuery, LaneFilter, Operated};
+use acta_core::interface::{Action, JobQuery, LaneFilter, Operated};
+use acta_core::model::LaneView;
 use acta_core::{Error, Label, Result};
 use serde::Serialize;
 

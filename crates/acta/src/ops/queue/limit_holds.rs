@@ -1,9 +1,8 @@
 //! Holding a limit until a time, as a handler does when a service asks it to slow down.
 
-use acta_core::StoreExt as _;
+use acta_core::interface::Claimant;
 use acta_core::rules::Refusal;
-use acta_core::store::Claimant;
-use acta_core::{Error, JobId, Name, Namespace, Result, Timestamp};
+use acta_core::{Error, JobId, Name, Namespace, Result, StoreExt as _, Timestamp};
 
 use crate::access::grants::Right;
 use crate::ops::{CallerOps, Claims};

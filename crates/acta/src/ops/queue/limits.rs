@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use acta_core::internal::{bounded, has_value_at};
-use acta_core::limit::{Limit, LimitUsage, MAX_SHARERS, Quota, Rate, Windows};
-use acta_core::store::QueueFilter;
+use acta_core::interface::QueueFilter;
+use acta_core::model::{Limit, LimitUsage, MAX_SHARERS, Quota, Rate, Windows, bounded};
+use acta_core::value::pointer::has_value_at;
 use acta_core::{Error, Name, Namespace, QueueConfig, Result};
 use serde::{Deserialize, Serialize};
 

@@ -9,11 +9,12 @@ pub(crate) mod settings;
 pub(crate) mod summary;
 pub(crate) mod suspensions;
 
-use acta_core::internal::gate::Gate;
-use acta_core::internal::{SCHEDULE_PREFIX, if_found};
-use acta_core::store::{Action, Hold, JobQuery};
+use acta_core::interface::{Action, Hold, JobQuery};
+use acta_core::model::SCHEDULE_PREFIX;
+use acta_core::model::gate::Gate;
+use acta_core::value::if_found;
 use acta_core::{Error, Family, Label, Namespace, Result};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 
 use super::{Author, BATCH, CallerOps, JobView, SummaryOptions, Target};
 use crate::Ledger;

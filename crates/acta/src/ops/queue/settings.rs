@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta_core::internal::failure_queue;
-use acta_core::limit::Limit;
-use acta_core::store::{JobQuery, QueueFilter};
+use acta_core::interface::{JobQuery, QueueFilter};
+use acta_core::model::{Limit, failure_queue};
 use acta_core::{Definition, Error, JobState, Namespace, QueueConfig, Result, State};
 use serde_json::json;
 

@@ -2,12 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::explain::{Pause, Suspension};
-use acta_core::internal::{failure_queue, join_config};
-use acta_core::job::Tally;
-use acta_core::stats::{Activity, Flow, Minute};
-use acta_core::store::{Found, QueueFilter};
-use acta_core::trend::Trend;
+use acta_core::interface::{Found, QueueFilter};
+use acta_core::model::{Activity, Flow, Minute, Pause, Suspension, Tally, Trend, failure_queue, join_config};
 use acta_core::{Error, Namespace, QueueConfig, Result, State, Timestamp};
 use serde::Serialize;
 
@@ -109,7 +105,7 @@ pub struct QueueSummary {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     #[serde(skip)]
-    pub(crate) gate: acta_core::internal::gate::Gate,
+    pub(crate) gate: acta_core::model::gate::Gate,
     /// Whether it has concurrency or rate limits.
     #[serde(skip)]
     pub has_limits: bool,

@@ -1,9 +1,9 @@
 //! Paused robots, and what the breaker has suspended.
 
-use acta_core::explain::{Pause, Suspension};
-use acta_core::internal::gate::Gate;
-use acta_core::internal::{check_size, is_named, robot_of};
-use acta_core::store::{Hold, RecordKind};
+use acta_core::interface::{Hold, RecordKind};
+use acta_core::model::gate::Gate;
+use acta_core::model::{Pause, Suspension, is_named, robot_of};
+use acta_core::value::check_size;
 use acta_core::{Label, Namespace, Result, Timestamp};
 
 use crate::access::grants::Right;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use acta_core::internal::HolderId;
-use acta_core::internal::life::{Life, LifeParts};
-use acta_core::internal::wire::{Wire, malformed};
+use acta_core::interface::{Life, LifeParts};
+use acta_core::model::HolderId;
+use acta_core::wire::{Wire, malformed};
 #[allow(clippy::wildcard_imports, reason = "the calls use most types of the store's interface")]
-use acta_core::{explain::*, limit::LimitUsage, store::*, trend::Trend, workflow::*, *};
+use acta_core::{interface::*, model::*, value::*, wire_by_serde, wire_enums, wire_structs};
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
 
@@ -111,7 +111,7 @@ calls! {
     }
 }
 
-/// A [`FileStep`](acta_core::store::FileStep) that a client may take, without its bytes.
+/// A [`FileStep`](acta_core::interface::FileStep) that a client may take, without its bytes.
 #[derive(Debug)]
 pub(crate) enum UploadStep {
     Begin(FileName),

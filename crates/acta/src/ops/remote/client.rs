@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use acta_core::internal::wire::Wire;
+use acta_core::wire::Wire;
 use acta_core::{Clock, Error, Label, Namespace, Result};
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep};

@@ -1,10 +1,9 @@
 //! The server's side: binds a call to the caller's token, and runs it in a [`CallerOps`].
 
-use acta_core::StoreExt as _;
-use acta_core::internal::check_size;
-use acta_core::stats::Presence;
-use acta_core::store::{Claimant, Heartbeats, Report, Settlement, Wave};
-use acta_core::{Error, JobId, Label, Namespace, Result};
+use acta_core::interface::{Claimant, Heartbeats, Report, Settlement, Wave};
+use acta_core::model::Presence;
+use acta_core::value::check_size;
+use acta_core::{Error, JobId, Label, Namespace, Result, StoreExt as _};
 
 use super::calls::{Call, MAX_LANES, Request, WATCH, answer, frame};
 use crate::Ledger;

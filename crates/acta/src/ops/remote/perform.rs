@@ -1,6 +1,6 @@
 //! The one place that decides whether an operation runs here or on the ledger's server.
 
-use acta_core::store::Claimant;
+use acta_core::interface::Claimant;
 use acta_core::{Attachment, AttachmentId, FileName, JobId, Namespace, Result};
 
 use super::Remote;

@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use acta_core::StoreExt as _;
-use acta_core::job::Detail;
-use acta_core::store::{FailurePage, Found, JobQuery, Overview, Page, QueueFilter};
-use acta_core::trend::Trend;
-use acta_core::workflow::{LinkPage, LinkQuery, Relation};
-use acta_core::{Error, Identity, Job, JobId, JobState, Json, Label, Namespace, Result};
+use acta_core::interface::{FailurePage, Found, JobQuery, LinkPage, LinkQuery, Overview, Page, QueueFilter, Relation};
+use acta_core::model::{Detail, Trend};
+use acta_core::{Error, Identity, Job, JobId, JobState, Json, Label, Namespace, Result, StoreExt as _};
 
 use crate::access::grants::{Right, Scope};
 use crate::ops::{BATCH, CallerOps};

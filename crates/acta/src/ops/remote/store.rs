@@ -3,11 +3,9 @@
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use acta_core::internal::derived;
+use acta_core::interface::derived;
 #[allow(clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
-use acta_core::{
-    explain::*, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
-};
+use acta_core::{forward_store, interface::*, model::*, value::*};
 
 use super::Remote;
 use super::api::MAX_REQUEST_BYTES;

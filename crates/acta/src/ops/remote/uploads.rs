@@ -1,7 +1,7 @@
 //! The server's side of uploads. It checks the claim and the digest that a client gives.
 
-use acta_core::internal::hex;
-use acta_core::store::{Claimant, FileStep};
+use acta_core::interface::{Claimant, FileStep};
+use acta_core::value::hex;
 use acta_core::{Attachment, AttachmentId, Error, JobId, Namespace, Result};
 use sha2::{Digest, Sha256};
 

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use acta_core::rows::KeyRecord;
-use acta_core::store::{JobQuery, JobSpec};
+use acta_core::interface::JobQuery;
+use acta_core::model::{JobSpec, KeyRecord};
 use acta_core::{JobId, Label, Result, State};
 
 use super::sameness::Notation;

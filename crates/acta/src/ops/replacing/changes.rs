@@ -1,6 +1,6 @@
 //! What a row changes in its job's payload. A spreadsheet's own changes are undone.
 
-use acta_core::internal::envelope::is_encrypted;
+use acta_core::value::envelope::is_encrypted;
 use acta_core::{Json, Label, Result};
 use indexmap::IndexMap;
 use serde::Serialize;

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 
-use acta_core::internal::envelope::is_encrypted;
-use acta_core::store::Amendment;
+use acta_core::interface::Amendment;
+use acta_core::value::envelope::is_encrypted;
 use acta_core::{JobId, Json, Label, Result, State, rules};
 use serde::{Deserialize, Serialize};
 
@@ -216,7 +216,7 @@ impl Queue {
     /// The digest that the ledger would keep of a payload.
     pub(super) fn digest_of(&self, payload: &Json) -> Result<i64> {
         let mut payload = payload.clone();
-        self.ledger.encryption().encrypt_payload(&mut payload).map(|()| rules::digest(&payload))
+        self.ledger.encryption().encrypt_payload(&mut payload).map(|()| acta_core::value::digest(&payload))
     }
 
     /// `None` if the row has the values of this payload. Encrypted values are not listed, since the list is stored.

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use acta_core::internal::envelope::is_encrypted;
-use acta_core::internal::if_found;
-use acta_core::store::RecordKind;
+use acta_core::interface::RecordKind;
+use acta_core::value::envelope::is_encrypted;
+use acta_core::value::if_found;
 use acta_core::{Error, Identity, JobId, Json, Label, Result, rules};
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +33,7 @@ pub(in crate::ops) struct MovedKey {
 impl MovedKey {
     /// `job` is as it is stored before the correction.
     pub(in crate::ops) fn of(job: &Identity) -> Option<Self> {
-        Some(Self { key: job.dedup_key.clone()?, job: job.id.clone(), digest: rules::digest(&job.payload) })
+        Some(Self { key: job.dedup_key.clone()?, job: job.id.clone(), digest: acta_core::value::digest(&job.payload) })
     }
 }
 

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use acta_core::internal::own_prefix;
-use acta_core::store::Amendment;
+use acta_core::interface::Amendment;
+use acta_core::model::own_prefix;
 use acta_core::{JobId, Label, Result};
 
 use super::candidates::{Row, dedup_key};

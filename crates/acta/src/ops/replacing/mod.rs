@@ -10,8 +10,8 @@ mod saved_steps;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use acta_core::policy::MAX_BYTES_PER_CALL;
-use acta_core::store::{Amendment, Restart};
+use acta_core::interface::{Amendment, Restart};
+use acta_core::model::MAX_BYTES_PER_CALL;
 use acta_core::{Error, JobId, Label, Result, State, Timestamp};
 
 use super::imports::spelling::is_respelling;

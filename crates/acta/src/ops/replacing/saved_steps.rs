@@ -1,6 +1,6 @@
 //! The saved steps of the jobs whose payloads a file corrects.
 
-use acta_core::store::Restart;
+use acta_core::interface::Restart;
 use acta_core::{Result, State};
 
 use super::{Fate, skipped};

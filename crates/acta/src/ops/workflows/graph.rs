@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use acta_core::store::Found;
-use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, LinkStatus, Relation};
+use acta_core::interface::{Found, Link, LinkPage, LinkQuery, Relation};
+use acta_core::model::{ChildCounts, LinkStatus};
 use acta_core::{Identity, JobId, Label, Name, Namespace, Result, State};
 use serde::Serialize;
 

@@ -1,9 +1,8 @@
 //! Which jobs still need the code that a patch replaces.
 
-use acta_core::StoreExt as _;
-use acta_core::internal::waits::patch_step;
-use acta_core::store::JobQuery;
-use acta_core::{Error, Result, State};
+use acta_core::interface::JobQuery;
+use acta_core::model::waits::patch_step;
+use acta_core::{Error, Result, State, StoreExt as _};
 use futures_util::StreamExt as _;
 use serde::Serialize;
 

@@ -3,14 +3,12 @@
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
-use acta_core::StoreExt as _;
-use acta_core::internal::links::UNKNOWN_DEPENDENCY;
-use acta_core::internal::steps::StepName;
-use acta_core::internal::{Excerpt, Outcomes};
-use acta_core::job::Exception;
-use acta_core::store::JobSpec;
-use acta_core::workflow::{ChildCounts, Link, LinkPage, LinkQuery, LinkStatus, Relation};
-use acta_core::{Error, JobId, Json, Label, Name, Namespace, Result};
+use acta_core::interface::{Link, LinkPage, LinkQuery, Relation};
+use acta_core::model::steps::StepName;
+use acta_core::model::{ChildCounts, Exception, JobSpec, LinkStatus};
+use acta_core::rules::links::UNKNOWN_DEPENDENCY;
+use acta_core::rules::waits::{Excerpt, Outcomes};
+use acta_core::{Error, JobId, Json, Label, Name, Namespace, Result, StoreExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -89,7 +87,7 @@ impl From<Link> for JobResult {
     fn from(Link { id, status, found, .. }: Link) -> Self {
         let mut result =
             Self { id, status, queue: None, key: None, payload: None, output: None, exception: None, is_secret: false };
-        if let Some(acta_core::store::Found { namespace, job }) = found {
+        if let Some(acta_core::interface::Found { namespace, job }) = found {
             (result.queue, result.key, result.payload) =
                 (Some(namespace), job.identity.key, Some(job.identity.payload));
             (result.output, result.exception) = (job.detail.output, job.detail.exception);

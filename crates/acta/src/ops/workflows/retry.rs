@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use acta_core::StoreExt as _;
-use acta_core::history::EventKind;
-use acta_core::internal::{Outcomes, acted_on, gone_on_without_children};
-use acta_core::store::{Action, Amendment, Found, Restart};
-use acta_core::workflow::{DEPENDENCY_FAILED, Link, LinkQuery, PARENT_CANCELLED, Relation};
-use acta_core::{Error, JobId, Namespace, Result, State, Timestamp};
+use acta_core::interface::{Action, Amendment, Found, Link, LinkQuery, Relation, Restart};
+use acta_core::model::{DEPENDENCY_FAILED, EventKind, PARENT_CANCELLED};
+use acta_core::rules::journal::acted_on;
+use acta_core::rules::waits::{Outcomes, gone_on_without_children};
+use acta_core::{Error, JobId, Namespace, Result, State, StoreExt as _, Timestamp};
 
 use crate::access::grants::{Right, Scope};
 use crate::ops::jobs::restart_plans::JOURNALS_AT_ONCE;

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::internal::life::LifeParts;
-use acta_core::internal::steps::StepName;
-use acta_core::internal::{
+use acta_core::interface::{Amendment, Amendments, Claimant, JobUpdate, LifeParts};
+use acta_core::model::steps::StepName;
+use acta_core::rules::files::check_claim;
+use acta_core::rules::waits::{
     Excerpt, KnownWait, SavedSteps, WaitAnswer, WaitQuestion, has_parallel_signal_waits, known_waits, replay_warning,
 };
-use acta_core::rules::files::check_claim;
-use acta_core::store::{Amendment, Amendments, Claimant, JobUpdate};
 use acta_core::{Job, Json, Namespace, Result, Timestamp};
 
 use crate::ops::{JobView, Jobs};

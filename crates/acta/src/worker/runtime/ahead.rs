@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use acta_core::JobId;
-use acta_core::store::{Claimant, Outcome};
-use acta_core::worker::Ticket;
-use acta_store::internal::health::Recurring;
+use acta_core::interface::{Claimant, Outcome};
+use acta_core::loops::worker::Ticket;
+use acta_store::health::Recurring;
 
 use super::{TaskKind, TaskOutput, WorkerLoop};
 use crate::ops::claims::ahead::Obstacle;

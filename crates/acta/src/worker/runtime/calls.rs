@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use acta_core::internal::{Plan, StopCause, conclude, timed_out};
-use acta_core::policy::WORKER_PAUSE;
-use acta_core::store::Outcome;
-use acta_core::worker::{Event, StopReason, Ticket};
+use acta_core::interface::Outcome;
+use acta_core::loops::worker::{Event, StopReason, Ticket};
+use acta_core::model::WORKER_PAUSE;
+use acta_core::rules::conclusion::{StopCause, conclude};
+use acta_core::rules::plan::Plan;
+use acta_core::rules::timeouts::timed_out;
 use acta_core::{Error, Span};
 use tokio::time::Instant;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use acta_core::Job;
-use acta_core::internal::Plan;
-use acta_core::store::Outcome;
-use acta_core::worker::{Event, Exchanged, Settings, Ticket, Worker};
+use acta_core::interface::Outcome;
+use acta_core::loops::worker::{Event, Exchanged, Settings, Ticket, Worker};
+use acta_core::rules::plan::Plan;
 
 use super::{TaskKind, TaskOutput, WorkerLoop};
 use crate::Context;

@@ -12,9 +12,10 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use acta_core::internal::{HolderId, Plan};
-use acta_core::store::Outcome;
-use acta_core::worker::{Action, Event, Note, Settings, StopReason, Ticket, Worker};
+use acta_core::interface::Outcome;
+use acta_core::loops::worker::{Action, Event, Note, Settings, StopReason, Ticket, Worker};
+use acta_core::model::HolderId;
+use acta_core::rules::plan::Plan;
 use acta_core::{JobId, Label, Random, Result, Span};
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};

@@ -1,7 +1,7 @@
 //! Passes the state machine's notes to the log and to the worker's listener.
 
-use acta_core::store::Outcome;
-use acta_core::worker::{Event, Note};
+use acta_core::interface::Outcome;
+use acta_core::loops::worker::{Event, Note};
 use acta_core::{Namespace, State};
 
 use super::WorkerLoop;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::store::{Claimant, Heartbeats, Outcome, Settlement};
-use acta_core::worker::{Event, Ticket};
+use acta_core::interface::{Claimant, Heartbeats, Outcome, Settlement};
+use acta_core::loops::worker::{Event, Ticket};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 

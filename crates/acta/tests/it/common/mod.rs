@@ -7,7 +7,9 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta::{Clock, Job, JobId, Ledger, Observed, State, Store, Timestamp, Worker};
+use acta::internal::Observed;
+use acta::{Clock, Job, JobId, Ledger, State, Timestamp, Worker};
+use acta_core::Store;
 use acta_core::snapshot::MemoryStore;
 use acta_core::{Item, ManualClock, Seeded};
 use acta_store::SqliteStore;

@@ -6,9 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 #[allow(clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
-use acta_core::{
-    explain::*, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
-};
+use acta_core::{forward_store, interface::*, model::*, value::*};
 use tokio::sync::watch;
 
 /// A store, and how many of its next calls of which verbs are not done.

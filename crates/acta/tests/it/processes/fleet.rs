@@ -5,10 +5,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use acta::{Context, Job, JobError, Ledger, Worker};
-use acta_core::StoreExt as _;
-use acta_core::history::EventKind;
-use acta_core::store::{JobFilter, QueueFilter};
-use acta_core::{Namespace, State};
+use acta_core::interface::{JobFilter, QueueFilter};
+use acta_core::model::EventKind;
+use acta_core::{Namespace, State, StoreExt as _};
 use acta_testkit::process::kill;
 use serde::{Deserialize, Serialize};
 

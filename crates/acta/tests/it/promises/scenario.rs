@@ -2,8 +2,8 @@
 
 use acta::ops::{AddRequest, ClaimRequest, FileName, JobAction, JobSpec, Queue, Restart, Spawn};
 use acta::{JobId, Ledger, Outcome, State};
-use acta_core::store::{Action, ClaimOutcome, Claimant, Dedup, JobBatch};
-use acta_core::workflow::wait_for_children;
+use acta_core::interface::{Action, ClaimOutcome, Claimant, JobBatch, wait_for_children};
+use acta_core::model::Dedup;
 use acta_core::{Job, OnDuplicate, Random as _, Seeded, Span};
 use acta_testkit::fixture::{Fixture, json, label};
 use acta_testkit::workflows::rejected;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use acta_core::StoreExt as _;
-use acta_core::history::EndReason;
-use acta_core::internal::{HolderId, Interruption};
-use acta_core::store::{Beat, Claim, ClaimAnswer, ClaimOutcome, Heartbeats, Outcome, SettleAnswer, Settlement, Wave};
-use acta_core::{Error, Label, Namespace, Result, Store};
+use acta_core::interface::{
+    Beat, Claim, ClaimAnswer, ClaimOutcome, Heartbeats, Interruption, Outcome, SettleAnswer, Settlement, Wave,
+};
+use acta_core::model::{EndReason, HolderId};
+use acta_core::{Error, Label, Namespace, Result, Store, StoreExt as _};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use acta::ops::{AlertKind, JobView};
 use acta::{Job as _, JobId, State};
 use acta_core::Job;
-use acta_core::explain::{CauseCode, Diagnosis};
-use acta_core::history::EndReason;
-use acta_core::store::JobQuery;
+use acta_core::interface::JobQuery;
+use acta_core::model::{CauseCode, Diagnosis, EndReason};
 
 use super::handlers::{Act, BATCH_SIZE, Batched, Elsewhere, Journal, Run, Single};
 use super::process::Fault;

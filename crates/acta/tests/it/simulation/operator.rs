@@ -2,7 +2,7 @@
 
 use acta::ops::LimitRequest;
 use acta::{State, Timestamp};
-use acta_core::store::Action;
+use acta_core::interface::Action;
 use acta_testkit::fixture::{Fixture, namespace};
 
 use super::handlers::Act;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use acta_core::relay::{
+use acta_core::loops::relay::{
     DiscardAudit, Discarded, OutboxStats, PollResult, QuarantineFilter, Quarantined, Reason, RelayLease, Requeue, Row,
     Source,
 };

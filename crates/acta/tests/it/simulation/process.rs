@@ -10,11 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use acta_core::StoreExt as _;
-use acta_core::internal::HolderId;
+use acta_core::model::HolderId;
 #[allow(clippy::wildcard_imports, reason = "the generated methods use the types of every call")]
-use acta_core::{
-    explain::*, internal::life::*, limit::*, memory::Common, rows::KeyRecord, store::*, trend::*, workflow::*, *,
-};
+use acta_core::{forward_store, interface::*, model::*, value::*};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -56,7 +54,7 @@ pub(super) struct Condition {
     /// A job that it has claimed from a queue without demand.
     pub(super) claimed_without_demand: Option<Box<Job>>,
     /// The claims that the ledger has granted it, with the times at which they were requested and granted.
-    pub(super) claims: BTreeMap<worker::Ticket, (Timestamp, Timestamp)>,
+    pub(super) claims: BTreeMap<acta::Ticket, (Timestamp, Timestamp)>,
     /// When the probations of those claims are over, even if their replies were lost.
     pub(super) probation_ends_at: Option<Timestamp>,
     pub(super) running_calls: usize,
@@ -181,7 +179,7 @@ impl Connection {
             for job in jobs {
                 let claimed_at = job.standing.claimed_at.unwrap();
                 let times = (requested_at.min(claimed_at), claimed_at);
-                let earlier = self.condition().claims.insert(worker::Ticket::of(job), times);
+                let earlier = self.condition().claims.insert(acta::Ticket::of(job), times);
                 if earlier.is_none() && !has_demand && !self.needs_no_demand(job).await? {
                     self.condition().claimed_without_demand = Some(Box::new(job.clone()));
                 }

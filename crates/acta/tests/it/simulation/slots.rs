@@ -2,8 +2,8 @@
 
 use acta::Timestamp;
 use acta_core::Job;
-use acta_core::history::EndReason;
-use acta_core::store::JobQuery;
+use acta_core::interface::JobQuery;
+use acta_core::model::EndReason;
 
 use super::handlers::{Journal, Run};
 use super::judge::is_elsewhere;

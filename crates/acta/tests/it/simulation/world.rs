@@ -7,7 +7,7 @@ use std::time::Duration;
 use acta::ops::{AddRequest, JobSpec};
 use acta::outbox::Relay;
 use acta::{Clock as _, Encryption, Job as _, JobId, Ledger, Name, Schedule, Scheduler, Timestamp, Worker};
-use acta_core::store::Dedup;
+use acta_core::model::Dedup;
 use acta_core::{OnDuplicate, Random as _, Seeded};
 use acta_testkit::fixture::{Fixture, Provider, json, label};
 use serde_json::json;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use acta::store::Action;
 use acta::{Context, JobError, Ledger, Note, OnDuplicate, Prepared, State, Worker};
-use acta_core::checks;
+use acta_core::admin::checks;
+use acta_core::interface::Action;
 use tokio::sync::{mpsc, oneshot};
 
 use super::shop::{Shop, TestDb};

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use acta::{Context, Enqueued, Job, Ledger, Prepared, Result, State, Wake};
-use acta_core::store::copy;
+use acta_core::admin::copy;
 use deadpool_postgres::{Manager, Pool};
 use sqlx::postgres::{PgPool, Postgres};
 use tokio_postgres::{Client, NoTls};

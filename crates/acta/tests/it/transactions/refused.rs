@@ -1,7 +1,7 @@
 //! Errors for a connection that does not match the ledger.
 
 use acta::Ledger;
-use acta_core::store::Mark;
+use acta_core::interface::Mark;
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 
 use super::shop::{Shop, TestDb, on_postgres, on_sqlite};

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use acta::store::Action;
 use acta::testing::TestLedger;
 use acta::{Context, JobError, JobId, Ledger, State, Worker};
 use acta_core::StoreExt as _;
-use acta_core::history::EndReason;
-use acta_core::internal::life::LifeParts;
+use acta_core::interface::Action;
+use acta_core::interface::LifeParts;
+use acta_core::model::EndReason;
 use sqlx::{Connection as _, PgConnection, SqliteConnection};
 
 use super::controls::as_handlers;
@@ -87,7 +87,7 @@ pub(super) async fn a_run_cannot_end_well_with_an_uncommitted_step<S: Shop>(db: 
     })
     .await;
     let history = ledger.jobs().history(&id).await.unwrap();
-    let is_uncommitted = |entry: &acta_core::history::Entry| {
+    let is_uncommitted = |entry: &acta_core::model::Entry| {
         let exception = entry.exception.as_ref().unwrap().as_str();
         exception.contains(r#""code":"uncommitted""#) && exception.contains(r#"the step \"order\""#)
     };
@@ -332,7 +332,7 @@ async fn endings_after(db: &TestDb, fault: &'static str) -> Vec<Option<EndReason
     };
     worker.run(finished).await.unwrap();
     assert_eq!((shop.orders().await, state(&ledger, &id).await), (1, State::Succeeded));
-    ledger.jobs().history(&id).await.unwrap().iter().map(acta_core::history::Entry::ended).collect()
+    ledger.jobs().history(&id).await.unwrap().iter().map(acta_core::model::Entry::ended).collect()
 }
 
 #[test]

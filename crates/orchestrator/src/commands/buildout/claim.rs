@@ -1,7 +1,7 @@
 //! `buildout claim`
 
 use acta::ops::{ClaimRequest, JobView};
-use acta_core::store::{ClaimOutcome, EmptyClaim, EmptyReason};
+use acta_core::interface::{ClaimOutcome, EmptyClaim, EmptyReason};
 use acta_core::{JobId, Label, Namespace, Span};
 use anyhow::{Context, Result};
 

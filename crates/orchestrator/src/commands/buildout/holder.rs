@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use acta::Ledger;
 use acta::ops::{Attachment, JobView, Renewal};
-use acta_core::job::FailureKind;
-use acta_core::store::{Claimant, Failure, JobUpdate, Outcome};
+use acta_core::interface::{Claimant, Failure, JobUpdate, Outcome};
+use acta_core::model::FailureKind;
 use acta_core::{Json, Label, Span};
 use anyhow::Result;
 use serde::Serialize;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use acta::ops::ClaimRequest;
 use acta::{Job, Ledger, Outcome};
-use acta_core::store::{ClaimOutcome, Claimant, Settlement};
+use acta_core::interface::{ClaimOutcome, Claimant, Settlement};
 use acta_core::{Json, Label, ManualClock, Name};
 use anyhow::Result;
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use acta::ops::{ClaimRequest, JobQuery};
-use acta_core::history::EndReason;
-use acta_core::store::{ClaimOutcome, EmptyClaim, EmptyReason};
+use acta_core::interface::{ClaimOutcome, EmptyClaim, EmptyReason};
+use acta_core::model::EndReason;
 use acta_core::{Job, State};
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 use anyhow::Result;
 use tokio::time::sleep;
 

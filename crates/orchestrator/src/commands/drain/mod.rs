@@ -7,7 +7,7 @@ use acta::internal::admission::Role;
 use acta::internal::drains::{Counters, Drain, DrainCounts, DrainRequest, DrainState};
 use acta::ops::Suspension;
 use acta_core::{Error, Namespace};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio_util::sync::CancellationToken;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use acta::Ledger;
 use acta::internal::drains::{Drain, DrainCounts};
-use acta_core::job::FailureKind;
-use acta_core::store::{Failure, Outcome};
+use acta_core::interface::{Failure, Outcome};
+use acta_core::model::FailureKind;
 use acta_core::{JobId, State};
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use anyhow::Result;
 use futures_util::future::join_all;
 use tokio::sync::watch;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use acta::Ledger;
 use acta::internal::drains::{self, Counters, Drain, DrainCounts, DrainState};
 use acta_core::Name;
-use acta_store::internal::health::{Health, Recurring};
+use acta_store::health::{Health, Recurring};
 use anyhow::Result;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;

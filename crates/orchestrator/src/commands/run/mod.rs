@@ -7,8 +7,9 @@ use std::sync::Arc;
 use acta::Ledger;
 use acta::directed::DirectedWorker;
 use acta::ops::{AddRequest, JobSpec, JobView};
-use acta_core::store::Dedup;
-use acta_core::{JobId, Label, id};
+use acta_core::model::Dedup;
+use acta_core::value::run_id;
+use acta_core::{JobId, Label};
 use anyhow::Result;
 
 use self::robot::{Ending, Robot};
@@ -26,7 +27,7 @@ pub(crate) async fn run(settings: &Settings, printer: &mut Printer, args: &RunAr
     let ledger = settings.open_or_make().await?;
     Scratch::create()?;
     jobdef.secrets()?;
-    let job_id = id::run_id(queue.name(), settings.now(), &mut acta_store::random::system_random()?);
+    let job_id = run_id(queue.name(), settings.now(), &mut acta_store::random::system_random()?);
     let id = enqueue(&ledger, &jobdef, &job_id).await?;
     let robot = Arc::new(Robot::new(&ledger, printer, jobdef, name.clone(), id.clone(), args.wait));
     let worker =

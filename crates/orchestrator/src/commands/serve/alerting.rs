@@ -9,7 +9,7 @@ use acta::outbox::Source;
 use acta::{Ledger, Worker};
 use acta_core::{Definition, Name, Result};
 use acta_ops::outbox::OutboxStatus;
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use tokio::time::{Instant, sleep};
 
 use super::recipient::{Recipient, SLOTS};

@@ -4,7 +4,7 @@ use std::io::Result;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use axum_server::tls_rustls::RustlsConfig;
 
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use acta::Ledger;
 use acta::internal::tokens;
 use acta_server::Server;
-use acta_store::internal::health::Recurring;
+use acta_store::health::Recurring;
 use anyhow::Result;
 use axum::Router;
 use axum_server::tls_rustls::RustlsAcceptor;

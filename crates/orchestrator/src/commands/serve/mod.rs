@@ -11,7 +11,7 @@ use acta::internal::test_clock::{TestClock, catch_up};
 use acta::outbox::{self, Relay, Source, TableName};
 use acta_core::Name;
 use acta_server::Server;
-use acta_store::internal::health::Health;
+use acta_store::health::Health;
 use anyhow::Result;
 use futures_util::TryFutureExt;
 use futures_util::future::try_join_all;

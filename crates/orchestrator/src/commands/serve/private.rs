@@ -12,7 +12,7 @@ use acta::outbox::TableName;
 use acta_core::Error;
 use acta_server::private::{PrivateServer, Setup};
 use acta_store::Address;
-use acta_store::internal::private;
+use acta_store::private;
 use anyhow::Result;
 use serde::Deserialize;
 use tokio::net::TcpListener;

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use acta_core::job::FailureKind;
-use acta_core::store::Failure;
+use acta_core::interface::Failure;
+use acta_core::model::FailureKind;
 use lettre::Message;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
 use lettre::transport::smtp::client::{SmtpConnection, TlsParameters};
@@ -55,7 +55,7 @@ impl MailServer {
         };
         let ca_file = settings.ca_file.as_deref().filter(|_| security != MailSecurity::None);
         let trusted = ca_file.map(|path| crate::http::read_certificates(&with_home(path))).transpose();
-        let verifier = trusted.map_err(|error| error.to_string())?.map(acta_store::internal::verifier);
+        let verifier = trusted.map_err(|error| error.to_string())?.map(acta_store::verifier);
         // The library still checks that the server owns its certificate's key. `connect` checks the rest.
         let tls = TlsParameters::builder(host.clone())
             .dangerous_accept_invalid_certs(verifier.is_some())

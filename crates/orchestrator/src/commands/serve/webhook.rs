@@ -2,8 +2,8 @@
 
 use acta::internal::notifications::{Delivery, Subscription};
 use acta_core::Span;
-use acta_core::job::FailureKind;
-use acta_core::store::Failure;
+use acta_core::interface::Failure;
+use acta_core::model::FailureKind;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use hmac::{Hmac, KeyInit as _};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use acta::{Note, Ticket};
-use acta_core::store::{Outcome, SettleAnswer};
+use acta_core::interface::{Outcome, SettleAnswer};
 use acta_core::{Clock, JobId, Name, State, Timestamp};
 use anyhow::Result;
 use serde::Serialize;
@@ -207,7 +207,7 @@ fn outcome_name(outcome: &Outcome, settled: SettleAnswer) -> &'static str {
         (State::Succeeded, _) => "succeeded",
         (State::Failed, _) => "failed",
         (_, Outcome::Failed(_)) => "retried",
-        (_, outcome) if *outcome == acta_core::workflow::wait_for_children() => "spawned",
+        (_, outcome) if *outcome == acta_core::interface::wait_for_children() => "spawned",
         (_, Outcome::Wait { .. } | Outcome::Snooze(_)) => "put-off",
         (_, Outcome::Release | Outcome::Cancelled | Outcome::Succeeded(_)) => "released",
     }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use acta::{Context, Ticket};
-use acta_core::history::EndReason;
-use acta_core::internal::{FailureOrigin, Interruption, Plan, RunFacts, conclude};
-use acta_core::job::FailureKind;
-use acta_core::store::{Failure, Outcome};
+use acta_core::interface::{Failure, Interruption, Outcome};
+use acta_core::model::{EndReason, FailureKind};
+use acta_core::rules::conclusion::{FailureOrigin, RunFacts, conclude};
+use acta_core::rules::plan::Plan;
 use acta_core::{Job, Label, Span};
 use anyhow::Result;
 use tokio::sync::mpsc;

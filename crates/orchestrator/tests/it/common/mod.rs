@@ -5,7 +5,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use acta_core::store::{Found, JobBatch, JobQuery, JobSpec};
+use acta_core::interface::{Found, JobBatch, JobQuery};
+use acta_core::model::JobSpec;
 use acta_core::{Clock, JobId, Json, ManualClock, Namespace, Store, SystemClock, Timestamp};
 use acta_store::postgres::Options;
 use acta_store::{Address, PostgresStore};

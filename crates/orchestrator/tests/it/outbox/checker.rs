@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acta_core::store::JobFilter;
+use acta_core::interface::JobFilter;
 use acta_testkit::block_on;
 
 use crate::common::Fixture;

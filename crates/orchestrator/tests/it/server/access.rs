@@ -180,7 +180,7 @@ fn a_ledger_that_has_had_tokens_stays_closed() {
 fn a_revocation_by_an_earlier_release_closes_the_ledger_too() {
     let fixture = Fixture::new();
     let entry = json!({ "at": "2026-10-03T09:12:00Z", "action": "revoke token last" });
-    let record = acta_core::store::Record::new("audit", "1", &entry).unwrap();
+    let record = acta_core::interface::Record::new("audit", "1", &entry).unwrap();
     acta_testkit::block_on(fixture.store().swap_record(None, record)).unwrap();
     assert_eq!(Served::closed(&fixture, &[]).send("GET /queues", &[], "").status, 401);
 }

@@ -135,8 +135,8 @@ fn one_round_of_maintenance_prunes_everything_and_finishes_a_deletion() {
         let address = fixture.database_url().unwrap_or(format!("sqlite:{}/root/acta.db", fixture.path().display()));
         block_on(async {
             let ledger = acta::Ledger::open(&address).await.unwrap();
-            let (jobs, action) = (ledger.jobs(), acta::store::Action::Cancel { force: false });
-            let query = acta::store::JobQuery::new().queue(&"jobs/a".parse().unwrap());
+            let (jobs, action) = (ledger.jobs(), acta_core::interface::Action::Cancel { force: false });
+            let query = acta_core::interface::JobQuery::new().queue(&"jobs/a".parse().unwrap());
             jobs.apply_all(jobs.select(query, &action, |_| true).await.unwrap().targets, &action).await.unwrap();
             // As if the process had been killed before it purged anything.
             ledger.store().delete_queue("jobs/b".parse().unwrap(), true).await.unwrap();

@@ -90,7 +90,7 @@ fn killed_workers_neither_exceed_a_limit_nor_leak_a_slot() {
         let mut killed_at = 0;
         until("every job succeeds", || {
             let jobs =
-                acta_testkit::block_on(acta_core::internal::parts::contents(&*store, "queues/q".parse().unwrap()))
+                acta_testkit::block_on(acta_core::interface::parts::contents(&*store, "queues/q".parse().unwrap()))
                     .unwrap()
                     .jobs;
             let leased: Vec<_> =

@@ -1,7 +1,7 @@
 //! What a token that may only consume can do through `--server`, with calls that our own client would not make too.
 
 use acta::internal::remote::MEDIA_TYPE;
-use acta_core::internal::sha256;
+use acta_core::value::sha256;
 use serde_json::{Value, json};
 
 use super::Served;

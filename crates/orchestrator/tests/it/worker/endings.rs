@@ -2,9 +2,8 @@
 
 use std::os::unix::fs::symlink;
 
-use acta_core::StoreExt as _;
-use acta_core::history::EndReason;
-use acta_core::{Clock as _, JobId, State, SystemClock};
+use acta_core::model::EndReason;
+use acta_core::{Clock as _, JobId, State, StoreExt as _, SystemClock};
 use acta_testkit::block_on;
 use acta_testkit::process::kill;
 
@@ -18,7 +17,7 @@ const DETACH: &str = "orphan=$(setsid sleep 300 > /dev/null 2>&1 & echo $!)
 impl Shop {
     fn endings(&self, id: &JobId) -> Vec<EndReason> {
         let history = block_on(self.fixture.store().history(id.clone())).unwrap();
-        history.iter().filter_map(acta_core::history::Entry::ended).collect()
+        history.iter().filter_map(acta_core::model::Entry::ended).collect()
     }
 
     /// Writes a release whose jobs print its number, and points the link `current` to it.
@@ -67,7 +66,7 @@ fn a_killed_worker_costs_a_job_with_a_timeout_only_its_lease() {
     kill("-KILL", &[unmarked]);
 
     let later = shop.fixture.store_at(SystemClock.now().plus_ms(400_000));
-    block_on(later.recover(Shop::namespace(), acta_core::store::Contact::unbroken())).unwrap();
+    block_on(later.recover(Shop::namespace(), acta_core::interface::Contact::unbroken())).unwrap();
     assert_eq!((shop.state(&id), shop.endings(&id)), (State::Ready, vec![EndReason::WorkerLost]));
 }
 

@@ -4,8 +4,8 @@
 mod totals;
 
 use crate::Ledger;
-use acta_core::explain::Suspension;
-use acta_core::store::{JobQuery, RecordKind};
+use acta_core::interface::{JobQuery, RecordKind};
+use acta_core::model::Suspension;
 use acta_core::{Error, Json, Name, Namespace, Result, State, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -4,12 +4,8 @@
 //! throughput does not drop, but is kept for a day, is not copied, and does not distinguish the kinds of exception.
 
 use crate::Ledger;
-use acta_core::explain::Suspension;
-use acta_core::job::Tally;
-use acta_core::policy::MINUTES_KEPT;
-use acta_core::rows::Tallies;
-use acta_core::stats::Activity;
-use acta_core::store::QueueFilter;
+use acta_core::interface::QueueFilter;
+use acta_core::model::{Activity, MINUTES_KEPT, Suspension, Tallies, Tally};
 use acta_core::{Error, Namespace, Result, State, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! Saving steps on an application's connection.
 
-use acta_core::internal::life::Period;
+use acta_core::model::Period;
 use acta_core::{JobId, Json, Namespace};
 
 #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]

@@ -104,6 +104,7 @@ impl PrivateStore {
         Ok(Self { opened, file })
     }
 
+    /// The ledger as a generic store.
     pub fn store(&self) -> Arc<dyn Store> {
         self.opened.store()
     }
@@ -115,6 +116,7 @@ impl PrivateStore {
         }
     }
 
+    /// Closes the connections to PostgreSQL that no call is using.
     pub fn close_idle_connections(&self) {
         if let Opened::Postgres(store) = &self.opened {
             store.close_idle_connections(IDLE);
