@@ -6,7 +6,7 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 
 use crate::app::App;
-use crate::extract::header;
+use crate::headers::header;
 use crate::problem::Problem;
 
 pub(crate) fn check(app: &App, request: &Parts) -> Result<(), Problem> {

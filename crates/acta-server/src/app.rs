@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
-use acta::internal::grants::{Right, Scope};
 use acta::internal::private::PrivateLedger;
 use acta::internal::remote::Host;
 use acta::internal::test_clock::TestClock;
+use acta::internal::tokens::StoredToken;
 use acta::ops::{Alert, QueueList, QueueSummary, RecentAttempts, SummaryOptions, Trend};
 use acta::outbox::Source;
 use acta_core::{Family, Name, Namespace, Result, Timestamp};
@@ -20,10 +20,9 @@ use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::auth::{Caller, Tokens};
 use crate::bare_names::ClearNames;
 use crate::identity::KnownId;
-use crate::polls::Polls;
+use crate::poll_state::Polls;
 use crate::problem::Problem;
 
 pub(crate) const MAX_BODY_BYTES: usize = acta::internal::remote::MAX_REQUEST_BYTES;
@@ -43,7 +42,7 @@ pub(crate) struct Config {
     pub(crate) ignores_revocations: bool,
     /// The digest of the secret that stands in for tokens while the ledger has none.
     pub(crate) owner_digest: Option<String>,
-    pub(crate) sign_in: Option<crate::sign_in::SignIn>,
+    pub(crate) sign_in: Option<crate::identity_provider::SignIn>,
     pub(crate) hosts: Vec<String>,
     pub(crate) outboxes: BTreeMap<Name, Arc<dyn Source>>,
     /// Maps each jobdef to the name and kind of the queue that it is declared for, where known.
@@ -54,6 +53,14 @@ pub(crate) struct Config {
     pub(crate) test_clock: Option<Arc<TestClock>>,
     /// Set in a private server, which has checked each request's secret.
     pub(crate) private: Option<Arc<PrivateLedger>>,
+}
+
+/// A ledger's tokens.
+#[derive(Default)]
+pub(crate) struct Tokens {
+    pub(crate) stored: Vec<StoredToken>,
+    /// Whether the ledger has had tokens before. Set only while `stored` is empty.
+    pub(crate) were_revoked: bool,
 }
 
 pub(crate) struct App {
@@ -139,23 +146,6 @@ impl App {
             Ok(queues.into_iter().zip(demand).collect())
         };
         self.demand.get(SECOND, load).await
-    }
-
-    /// The alerts that a caller may see, urgent ones first. `queues` are those that the caller sees.
-    pub(crate) async fn alerts(
-        &self,
-        caller: &Caller,
-        queues: &[QueueSummary],
-        trends: &[Trend],
-    ) -> Result<Vec<Alert>> {
-        let mut alerts = self.ledger.alerts_of(queues, trends).await?;
-        let sees_outboxes = caller.may(Right::Read, Scope::Ledger);
-        alerts.retain(|alert| alert.queue.as_ref().map_or(sees_outboxes, |queue| caller.sees(queue)));
-        if sees_outboxes {
-            alerts.extend(self.outboxes(SECOND).await?.iter().flat_map(OutboxStatus::alerts));
-        }
-        Alert::sort(&mut alerts);
-        Ok(alerts)
     }
 
     pub(crate) async fn outboxes(&self, max_age: Duration) -> Result<Arc<Vec<OutboxStatus>>> {

@@ -17,8 +17,8 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 
 use crate::anonymous;
-use crate::app::{App, SECOND};
-use crate::extract::header;
+use crate::app::{App, SECOND, Tokens};
+use crate::headers::{cookie, header};
 use crate::problem::{LEDGER_FAILURES, Problem};
 
 pub(crate) const COOKIE: &str = "acta_token";
@@ -65,14 +65,6 @@ impl Access {
             Self::Queue(right) | Self::Global(right) => right,
         }
     }
-}
-
-/// A ledger's tokens.
-#[derive(Default)]
-pub(crate) struct Tokens {
-    stored: Vec<StoredToken>,
-    /// Whether the ledger has had tokens before. Set only while `stored` is empty.
-    were_revoked: bool,
 }
 
 impl Tokens {
@@ -309,12 +301,4 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 
 pub(crate) fn session_cookie(request: &Parts) -> Option<&str> {
     cookie(request, COOKIE).filter(|secret| secret.starts_with(sessions::SECRET_PREFIX))
-}
-
-pub(crate) fn cookie<'r>(request: &'r Parts, name: &str) -> Option<&'r str> {
-    // The cookies of other applications on this host can have any bytes.
-    let pairs = request.headers.get_all("cookie").iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    pairs
-        .filter_map(|pair| str::from_utf8(pair).ok())
-        .find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }

@@ -14,11 +14,8 @@ use serde::{Deserialize, Deserializer};
 
 use crate::app::App;
 use crate::auth::Caller;
+use crate::headers::header;
 use crate::problem::Problem;
-
-pub(crate) fn header<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
-    headers.get(name)?.to_str().ok()
-}
 
 /// The `Idempotency-Key` header.
 pub(crate) struct IdempotencyKey(pub(crate) Option<Label>);

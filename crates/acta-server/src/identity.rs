@@ -7,8 +7,7 @@ use acta::Ledger;
 use acta::internal::ledger_id;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 
-use crate::app::App;
-use crate::extract::header;
+use crate::headers::header;
 use crate::problem::Problem;
 
 pub(crate) const HEADER: &str = "acta-ledger";
@@ -23,6 +22,26 @@ const MAX_AGE: Duration = Duration::from_secs(30);
 pub(crate) struct KnownId(Mutex<Option<(String, Instant)>>);
 
 impl KnownId {
+    /// Refuses a request for another ledger. Returns the id if the client has asked for it.
+    pub(crate) async fn check(&self, ledger: &Ledger, headers: &HeaderMap) -> Result<Option<HeaderValue>, Problem> {
+        if headers.contains_key(HEADER) { self.require(ledger, expected(headers)).await } else { Ok(None) }
+    }
+
+    /// Returns the ledger's id, unless the client expects another.
+    pub(crate) async fn require(
+        &self,
+        ledger: &Ledger,
+        expected: Option<&str>,
+    ) -> Result<Option<HeaderValue>, Problem> {
+        match (self.get(ledger).await, expected) {
+            (Ok(id), Some(expected)) if id != expected => Err(replaced()),
+            (Ok(id), _) => Ok(HeaderValue::from_str(&id).ok()),
+            (Err(error), Some(_)) => Err(error.into()),
+            // A ledger that takes no writes may have no id. After any other fault, the request reports its own.
+            (Err(_), None) => Ok(None),
+        }
+    }
+
     async fn get(&self, ledger: &Ledger) -> acta::Result<String> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some((id, _)) = known.filter(|(_, read_at)| read_at.elapsed() < MAX_AGE) {
@@ -37,22 +56,6 @@ impl KnownId {
 /// The id of the ledger that the client has used before.
 pub(crate) fn expected(headers: &HeaderMap) -> Option<&str> {
     header(headers, HEADER).filter(|id| *id != UNKNOWN)
-}
-
-/// Refuses a request for another ledger. Returns the id if the client has asked for it.
-pub(crate) async fn check(app: &App, headers: &HeaderMap) -> Result<Option<HeaderValue>, Problem> {
-    if headers.contains_key(HEADER) { require(app, expected(headers)).await } else { Ok(None) }
-}
-
-/// Returns the ledger's id, unless the client expects another.
-pub(crate) async fn require(app: &App, expected: Option<&str>) -> Result<Option<HeaderValue>, Problem> {
-    match (app.ledger_id.get(&app.ledger).await, expected) {
-        (Ok(id), Some(expected)) if id != expected => Err(replaced()),
-        (Ok(id), _) => Ok(HeaderValue::from_str(&id).ok()),
-        (Err(error), Some(_)) => Err(error.into()),
-        // A ledger that takes no writes may have no id. After any other fault, the request reports its own.
-        (Err(_), None) => Ok(None),
-    }
 }
 
 pub(crate) fn replaced() -> Problem {

@@ -7,13 +7,17 @@
 //! # Ok(()) }
 //! ```
 
+mod alerts;
 mod anonymous;
 mod api;
 mod app;
 mod auth;
 mod bare_names;
 mod extract;
+mod headers;
 mod identity;
+mod identity_provider;
+mod poll_state;
 mod polls;
 #[doc(hidden)]
 pub mod private;
@@ -189,7 +193,7 @@ async fn enforce_limits(request: Request, next: Next) -> Result<Response, Proble
     if request.method() == "POST" && template.is_some_and(|template| api::attachments::is_upload(template.as_str())) {
         return Ok(next.run(request).await);
     }
-    let length = extract::header(request.headers(), "content-length").and_then(|length| length.parse().ok());
+    let length = headers::header(request.headers(), "content-length").and_then(|length| length.parse().ok());
     if length > Some(MAX_BODY_BYTES) {
         return Err(Problem::too_large());
     }

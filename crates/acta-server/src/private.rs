@@ -17,7 +17,8 @@ use tokio_util::sync::CancellationToken;
 use tower_service::Service;
 
 use crate::app::{App, Cached, Config};
-use crate::extract::{Body, header};
+use crate::extract::Body;
+use crate::headers::header;
 use crate::identity;
 use crate::problem::Problem;
 
@@ -34,7 +35,7 @@ struct Open {
 impl Open {
     /// Has the outbox relayed to this ledger, unless the client expects another. Returns the ledger's id.
     async fn announce(&self, NotedOutbox { file, ledger }: NotedOutbox) -> Result<Option<HeaderValue>, Problem> {
-        let id = identity::require(&self.app, ledger.as_deref()).await?;
+        let id = self.app.ledger_id.require(&self.app.ledger, ledger.as_deref()).await?;
         self.ledger.outboxes().announce(file).await?;
         Ok(id)
     }

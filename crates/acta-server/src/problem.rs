@@ -9,8 +9,6 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::app::MAX_BODY_BYTES;
-
 pub(crate) static LEDGER_FAILURES: Recurring = Recurring::new("the ledger failed a request");
 
 pub(crate) type Reply<T> = Result<Json<T>, Problem>;
@@ -80,7 +78,7 @@ impl Problem {
     pub(crate) fn too_large() -> Self {
         Self::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            format!("the body exceeds {} MiB; send it in parts", MAX_BODY_BYTES >> 20),
+            format!("the body exceeds {} MiB; send it in parts", acta::internal::remote::MAX_REQUEST_BYTES >> 20),
         )
     }
 

@@ -29,7 +29,7 @@ async fn call(
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<impl IntoResponse, Problem> {
-    if extract::header(&headers, "content-type") != Some(remote::MEDIA_TYPE) {
+    if crate::headers::header(&headers, "content-type") != Some(remote::MEDIA_TYPE) {
         return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "this route is for `orchestrator --server`"));
     }
     let body = body.map_err(|rejection| Problem::new(rejection.status(), rejection.body_text()))?;

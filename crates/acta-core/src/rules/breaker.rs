@@ -1,6 +1,6 @@
 //! The breaker counts outcomes, refunds attempts that fail during a suspension, and chooses the jobs for its trials.
 
-use super::claim::Candidate;
+use super::candidates::Candidate;
 use super::gate::name_of;
 use super::load::Load;
 use super::{Rows, Rules};

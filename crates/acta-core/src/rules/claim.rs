@@ -1,36 +1,19 @@
 //! Claiming jobs.
 
-use super::limits::{Slot, rank};
+use super::candidates::{Candidate, Slot, rank, within_budget};
 use super::load::Load;
 use super::silence::SECOND_MS;
 use super::turns::Turns;
 use super::{Rows, Rules};
 use crate::interface::{Claim, ClaimAnswer, ClaimOptions, ClaimOutcome, EmptyClaim, EmptyReason, LeftOut, Trace};
 use crate::model::{
-    Detail, Event, Facts, Identity, Job, JobState, MAX_BYTES_PER_CALL, MAX_DUE, MAX_PER_CALL, Measures, Span, Tally,
-    check_lease, minute_of,
+    Detail, Event, Facts, Identity, Job, MAX_DUE, MAX_PER_CALL, Measures, Span, Tally, check_lease, minute_of,
 };
 use crate::value::{Error, JobId, Result, State};
 
 const MAX_TRACED: usize = 100;
 /// The maximum number of expired jobs that a claim skips. If there are more, it ends them first.
 const MAX_SKIPPED: usize = 2_000;
-
-pub(super) type Candidate = (u64, JobState, Identity);
-
-/// The first candidates, up to the one whose payload reaches the byte budget. Later ones are not loaded.
-pub(super) fn within_budget(candidates: impl IntoIterator<Item = Result<Candidate>>) -> Result<Vec<Candidate>> {
-    let (mut taken, mut bytes) = (Vec::new(), 0);
-    for candidate in candidates {
-        let candidate = candidate?;
-        bytes += candidate.2.payload.as_str().len();
-        taken.push(candidate);
-        if bytes >= MAX_BYTES_PER_CALL {
-            break;
-        }
-    }
-    Ok(taken)
-}
 
 impl<R: Rows> Rules<'_, R> {
     /// Processes due jobs, then claims up to `count` by priority and position.
@@ -71,7 +54,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Whether the last claim took nothing because it spent its transaction on held-back or expired jobs. A repeated
-    /// claim continues from there. See [`Parking`](super::rows::Parking).
+    /// claim continues from there. See [`Parking`](super::Parking).
     pub fn is_cut_short(&self) -> bool {
         self.is_cut_short
     }
@@ -85,7 +68,7 @@ impl<R: Rows> Rules<'_, R> {
                 return Ok(true);
             }
         }
-        self.rows.parking().map_or(Ok(false), super::rows::Parking::unpark)
+        self.rows.parking().map_or(Ok(false), super::Parking::unpark)
     }
 
     /// The candidates in the order in which they are taken, and their slots.

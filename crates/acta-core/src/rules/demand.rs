@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
+use super::candidates::{Slot, rank};
 use super::due::judge;
 use super::gate::name_of;
-use super::limits::{Slot, rank};
 use super::load::Load;
 use super::turns::TURN_PREFIX;
 use super::{Rows, Rules};

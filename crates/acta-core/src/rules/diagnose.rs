@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::candidates::rank;
 use super::due::judge;
-use super::limits::rank;
 use super::load::Load;
 use super::{Rows, Rules};
 use crate::model::{

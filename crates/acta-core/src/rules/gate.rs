@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::claim::Candidate;
+use super::candidates::Candidate;
 use super::{Rows, Rules};
 use crate::interface::{Claim, EmptyClaim, EmptyReason, Record, RecordKind};
 use crate::model::{APART_AFTER, Gate, Identity};

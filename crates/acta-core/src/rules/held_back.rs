@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use super::candidates::cost_of;
 use super::gate::name_of;
-use super::load::cost_of;
 use super::{Rows, Rules};
 use crate::interface::{Claimant, Operated, Outcome};
 use crate::model::{APART_AFTER, Identity, Throttle, current_slice, tagged};

@@ -5,25 +5,14 @@
 //! limited number; a claim that has found nothing by then is cut short and repeated.
 
 use std::cell::Cell;
-use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use super::claim::{Candidate, within_budget};
+use super::candidates::{Candidate, Rank, Slot, rank, within_budget};
 use super::load::Load;
 use super::{Rows, Rules};
 use crate::interface::MAX_PARKED;
 use crate::model::{Identity, JobState, MAX_BYTES_PER_CALL};
 use crate::value::{Name, Result};
-
-/// A job's row and its limit key.
-pub(super) type Slot = (u64, Option<String>);
-
-/// Sorts in claim order.
-pub(super) type Rank = (Reverse<u8>, u64);
-
-pub(super) fn rank(job: &JobState) -> Rank {
-    (Reverse(job.priority), job.place)
-}
 
 /// A candidate whose partition may have room. A parked one is loaded only if it is taken.
 struct Fitting {

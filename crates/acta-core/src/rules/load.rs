@@ -4,13 +4,12 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::claim::Candidate;
-use super::limits::Slot;
+use super::candidates::{Candidate, Slot, cost_of};
 use super::{Rows, Rules};
 use crate::interface::Operated;
 use crate::model::sharing::owner_among;
 use crate::model::{
-    HOLD, Identity, LimitUsage, MAX_PERIOD_MS, Meter, NEED, QueueConfig, Throttle, current_slice, tagged, untagged,
+    HOLD, LimitUsage, MAX_PERIOD_MS, Meter, NEED, QueueConfig, Throttle, current_slice, tagged, untagged,
 };
 use crate::value::{Error, JobId, Name, Namespace, Result, Timestamp};
 
@@ -190,10 +189,6 @@ impl Load {
         *count += usize::from(fits);
         fits
     }
-}
-
-pub(super) fn cost_of(job: &Identity) -> i64 {
-    job.attributes.cost.unwrap_or(1).into()
 }
 
 impl<R: Rows> Rules<'_, R> {

@@ -5,6 +5,7 @@
 
 mod amend;
 mod breaker;
+mod candidates;
 mod claim;
 pub mod conclusion;
 pub mod debounce;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use super::rows::Parking;
+use super::Parking;
 use super::{Rows, Rules};
 use crate::model::{Identity, JobState};
 use crate::value::Result;

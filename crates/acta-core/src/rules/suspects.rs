@@ -5,7 +5,7 @@
 //! that it may start together. A job that would fail with one more lost lease waits until a process has finished its
 //! jobs of all queues, and then runs alone until it ends.
 
-use super::claim::Candidate;
+use super::candidates::Candidate;
 use super::{Rows, Rules};
 use crate::model::{APART_AFTER, Apart, Gate, JobState, probation_ms, process_of};
 use crate::value::{Label, Result, State, Timestamp};

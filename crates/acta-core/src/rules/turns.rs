@@ -5,8 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-use super::claim::{Candidate, within_budget};
-use super::limits::Slot;
+use super::candidates::{Candidate, Slot, within_budget};
 use super::load::Load;
 use super::{Rows, Rules};
 use crate::interface::{Claim, MAX_PARKED, Record, RecordKind};

@@ -87,7 +87,10 @@ struct Holder {
 }
 
 fn check_length(name: &FileName, headers: &HeaderMap) -> Result<(), Problem> {
-    check_size(name, extract::header(headers, "content-length").and_then(|length| length.parse().ok()).unwrap_or(0))
+    check_size(
+        name,
+        crate::headers::header(headers, "content-length").and_then(|length| length.parse().ok()).unwrap_or(0),
+    )
 }
 
 fn check_size(name: &FileName, size: u64) -> Result<(), Problem> {

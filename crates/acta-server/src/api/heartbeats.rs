@@ -49,13 +49,13 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 pub(super) fn worker_id(headers: &HeaderMap) -> Result<Option<HolderId>, Problem> {
-    let id = extract::header(headers, "acta-worker").map(str::parse).transpose();
+    let id = crate::headers::header(headers, "acta-worker").map(str::parse).transpose();
     id.map_err(|_| Problem::invalid("Acta-Worker", "send 13 random hexadecimal digits"))
 }
 
 async fn stopping(State(app): AppState, caller: Caller, headers: HeaderMap) -> Result<StatusCode, Problem> {
     if let Some(worker) = worker_id(&headers)? {
-        app.polls.end(&caller, worker);
+        app.polls.end(caller.name(), worker);
     }
     Ok(StatusCode::NO_CONTENT)
 }

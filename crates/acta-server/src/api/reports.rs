@@ -15,7 +15,8 @@ use super::robots::ROBOT;
 use super::route::{Route, route};
 use crate::app::{App, AppState};
 use crate::auth::{Caller, claimant};
-use crate::extract::{Body, Job, JobInQueue, header};
+use crate::extract::{Body, Job, JobInQueue};
+use crate::headers::header;
 use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {

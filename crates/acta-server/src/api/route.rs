@@ -196,8 +196,8 @@ pub(crate) async fn guard(
     let mut ledger_id = None;
     if access != Access::Public {
         let caller = Caller::authenticate(&app, &parts, access).await?;
-        ledger_id = identity::check(&app, &parts.headers).await?;
-        bare_names::check(&app, &caller, &parts.headers).await?;
+        ledger_id = app.ledger_id.check(&app.ledger, &parts.headers).await?;
+        app.clear_names.check(&app.ledger, &parts.headers, |queue| caller.sees(queue)).await?;
         parts.extensions.insert(caller);
     }
     // A request to a private server does not show that workers can reach the other servers.

@@ -12,9 +12,9 @@ use acta_store::health::Recurring;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::Drained;
 use crate::app::App;
 use crate::auth::Caller;
+use crate::poll_state::{Drained, Empty};
 use crate::problem::Problem;
 
 /// A waiting poll looks at its queues each second, so it need not know of anything later than this.
@@ -26,14 +26,6 @@ pub(super) struct Poll<'a> {
     pub(super) caller: &'a Caller,
     pub(super) asked: &'a [(Namespace, ClaimRequest)],
     pub(super) claims: Vec<(Claims, &'a ClaimRequest)>,
-}
-
-/// Why a claim has taken nothing.
-#[derive(Clone, Copy)]
-pub(super) enum Empty {
-    /// The claim was not made.
-    Unmade(Outlook),
-    Claimed(Option<EmptyClaim>),
 }
 
 impl Empty {

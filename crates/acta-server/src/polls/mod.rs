@@ -16,114 +16,13 @@ use tokio::sync::{RwLock, RwLockWriteGuard};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use self::attempts::{Empty, Exchanged, Poll, exchange};
-use self::waiting::Waiters;
+use self::attempts::{Exchanged, Poll, exchange};
 use crate::app::App;
 use crate::auth::Caller;
+use crate::poll_state::Empty;
 use crate::problem::Problem;
 
 const MAX_WAIT: Duration = Duration::from_mins(1);
-/// How long a worker's stop also ends the polls that were still on their way.
-const STOP_MEMORY: Duration = Duration::from_secs(5);
-const MAX_REMEMBERED: usize = 10_000;
-
-/// A queue and the names that a poll asks for in it.
-type Wish = (Namespace, Option<Vec<Name>>);
-
-/// A claim that took fewer jobs than it asked for. While its queue's version stays the same, an outlook is more likely
-/// to be enough than another claim.
-#[derive(Clone, Copy)]
-struct Drained {
-    /// The queue's version, and the time, before the claim.
-    version: u64,
-    at: Instant,
-    /// The outlook, if the claim has given it.
-    next: Option<Outlook>,
-}
-
-#[derive(Default)]
-pub(crate) struct Polls {
-    lines: Mutex<HashMap<BTreeSet<Wish>, Weak<Waiters>>>,
-    /// The latest claim for a queue and names, by their hash.
-    drained: Mutex<HashMap<u64, Drained>>,
-    /// The idempotency keys of the recent claims that may have taken jobs.
-    used_keys: Mutex<HashSet<Label>>,
-    /// Ends the polls of a worker, by its caller's name and its id.
-    stops: Mutex<HashMap<(String, Label), Weak<CancellationToken>>>,
-    /// Each claim holds it for reading while it is in the ledger.
-    claiming: Arc<RwLock<()>>,
-}
-
-impl Polls {
-    fn stop_of(&self, caller: &Caller, worker: HolderId) -> Arc<CancellationToken> {
-        shared(&self.stops, (caller.name().to_owned(), worker.label()))
-    }
-
-    /// Makes the worker's polls return.
-    pub(crate) fn end(&self, caller: &Caller, worker: HolderId) {
-        let stop = self.stop_of(caller, worker);
-        stop.cancel();
-        tokio::spawn(async move {
-            sleep(STOP_MEMORY).await;
-            drop(stop);
-        });
-    }
-
-    /// Waits for the claims in progress. No other is made until the result is dropped.
-    pub(crate) async fn after_last_claim(&self) -> RwLockWriteGuard<'_, ()> {
-        self.claiming.write().await
-    }
-
-    fn note_key(&self, claim: &ClaimRequest) {
-        let mut used = lock(&self.used_keys);
-        if used.len() >= MAX_REMEMBERED {
-            used.clear();
-        }
-        used.extend(claim.idempotency_key.clone());
-    }
-
-    fn may_be_repeat(&self, claim: &ClaimRequest) -> bool {
-        claim.idempotency_key.as_ref().is_some_and(|key| lock(&self.used_keys).contains(key))
-    }
-
-    fn note_claim(&self, queue: &Namespace, claim: &ClaimRequest, outcome: &ClaimOutcome, note: Drained) {
-        if let (Some(key), ClaimOutcome::Nothing(_)) = (&claim.idempotency_key, outcome) {
-            lock(&self.used_keys).remove(key);
-        }
-        let mut drained = lock(&self.drained);
-        let key = drained.hasher().hash_one((queue, &claim.names));
-        if matches!(outcome, ClaimOutcome::Claimed(jobs) if jobs.len() >= claim.count) {
-            drained.remove(&key);
-            return;
-        }
-        if drained.len() >= MAX_REMEMBERED {
-            drained.clear();
-        }
-        drained.insert(key, note);
-    }
-
-    fn drained(&self, queue: &Namespace, claim: &ClaimRequest) -> Option<Drained> {
-        let drained = lock(&self.drained);
-        drained.get(&drained.hasher().hash_one((queue, &claim.names))).copied()
-    }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code panics while holding these locks.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// The value that all current users of `key` share.
-fn shared<K: Eq + Hash, V: Default>(values: &Mutex<HashMap<K, Weak<V>>>, key: K) -> Arc<V> {
-    let mut values = lock(values);
-    values.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-        values.retain(|_, value| value.strong_count() > 0);
-        let value = Arc::default();
-        values.insert(key, Arc::downgrade(&value));
-        value
-    })
-}
-
 /// Validates the `wait` of a request.
 pub(crate) fn checked_wait(wait: Option<Span>) -> Result<Duration, Problem> {
     Some(wait.map(Span::to_std).unwrap_or_default())

@@ -18,9 +18,10 @@ use futures_util::future::{select_all, try_join_all};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::attempts::{Attempt, Empty, Poll};
-use super::{Drained, Terms, Wish, lock, shared};
+use super::Terms;
+use super::attempts::{Attempt, Poll};
 use crate::app::SECOND;
+use crate::poll_state::{Drained, Empty, Look, Waiters, Wish, lock, shared};
 use crate::problem::Problem;
 
 /// How often a waiting poll checks whether an earlier request with its key has claimed jobs on another server.
@@ -28,16 +29,6 @@ const RECEIPT_INTERVAL: Duration = Duration::from_secs(10);
 /// The time that a claim may take to reach the ledger.
 const MARGIN: Duration = Duration::from_millis(100);
 const MAX_WAIT_WHILE_STOPPING: Duration = Duration::from_secs(2);
-
-#[derive(Default)]
-pub(super) struct Waiters {
-    front: tokio::sync::Mutex<()>,
-    /// Wakes the polls that wait with an idempotency key.
-    repeats: Mutex<HashMap<Label, Weak<Notify>>>,
-    /// What the first poll has found, unless it has got jobs or has left the line. With the index of each wish in that
-    /// poll, because others may list theirs in another order.
-    latest: Mutex<Option<(Look, BTreeMap<Wish, usize>)>>,
-}
 
 impl Waiters {
     fn share(&self, poll: &Poll<'_>, look: &Look) {
@@ -56,16 +47,6 @@ impl Waiters {
 
 fn wishes(poll: &Poll<'_>) -> impl Iterator<Item = Wish> {
     poll.asked.iter().map(|(queue, claim)| (queue.clone(), claim.names.clone()))
-}
-
-/// An attempt that has found nothing.
-#[derive(Clone)]
-struct Look {
-    /// The queues' versions before it.
-    versions: Vec<u64>,
-    empties: Vec<Empty>,
-    /// When to look again, unless a queue changes first.
-    again_at: Instant,
 }
 
 impl Look {
@@ -103,7 +84,7 @@ pub(super) async fn wait_for_jobs(poll: &Poll<'_>, terms: Terms) -> Result<Attem
     }
     let waiters = shared(&app.polls.lines, wishes(poll).collect());
     let repeats = first.idempotency_key.clone().map(|key| shared(&waiters.repeats, key)).unwrap_or_default();
-    let stop = first.holder.map(|worker| app.polls.stop_of(poll.caller, worker)).unwrap_or_default();
+    let stop = first.holder.map(|worker| app.polls.stop_of(poll.caller.name(), worker)).unwrap_or_default();
     let stopping = async {
         app.config.stopping.cancelled().await;
         sleep(MAX_WAIT_WHILE_STOPPING).await;

@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 
 use crate::app::App;
-use crate::extract::header;
+use crate::headers::header;
 
 /// Paths under `assets/`, each with its content.
 pub(super) type Assets = &'static [(&'static str, &'static str)];

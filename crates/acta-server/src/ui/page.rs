@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::app::{App, AppState, MAX_BODY_BYTES};
 use crate::auth::Caller;
-use crate::extract::header;
+use crate::headers::header;
 use crate::problem::Problem;
 
 pub(super) type Rendered = Result<Html<String>, Problem>;

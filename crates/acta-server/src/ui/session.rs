@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use crate::anonymous::check_origin;
 use crate::app::AppState;
 use crate::auth::{Access, COOKIE, Caller, hidden, session_cookie};
-use crate::extract::header;
+use crate::headers::header;
 use crate::problem::Problem;
 
 /// Stores the request's bearer token in the cookie.

@@ -4,7 +4,7 @@ use acta_core::interface::{Delivered, Enqueued, JobBatch, JobQuery, RequestKey, 
 use acta_core::model::JobSpec;
 use acta_core::value::envelope::is_encrypted;
 use acta_core::value::pointer::has_value_at;
-use acta_core::{Error, JobId, Label, Name, Namespace, QueueConfig, Result, State, rules};
+use acta_core::{Error, JobId, Label, Name, Namespace, QueueConfig, Result, State};
 use serde::Serialize;
 
 use crate::Middleware as _;

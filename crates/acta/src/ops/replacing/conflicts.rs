@@ -5,7 +5,7 @@ use std::fmt;
 
 use acta_core::interface::Amendment;
 use acta_core::value::envelope::is_encrypted;
-use acta_core::{JobId, Json, Label, Result, State, rules};
+use acta_core::{JobId, Json, Label, Result, State};
 use serde::{Deserialize, Serialize};
 
 use super::candidates::Row;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use acta_core::interface::RecordKind;
 use acta_core::value::envelope::is_encrypted;
 use acta_core::value::if_found;
-use acta_core::{Error, Identity, JobId, Json, Label, Result, rules};
+use acta_core::{Error, Identity, JobId, Json, Label, Result};
 use serde::{Deserialize, Serialize};
 
 use super::candidates::Row;
