@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use acta_core::interface::{Claim, Claimant, Failure, Outcome, Settlement, Wave};
+use acta_core::interface::{Claim, Claimant, Contact, Failure, Outcome, Settlement, Wave};
 use acta_core::model::{Dedup, FailureKind, JobSpec};
 use acta_core::{Job, Name};
 use acta_store::{PostgresStore, SqliteStore, postgres, sqlite};
@@ -126,7 +126,7 @@ async fn run(fixture: &Fixture, lap: impl AsyncFn() -> Result<()>) -> Result<()>
             lap().await?;
             lap().await?;
             queue.live(waves, &lap).await?;
-            fixture.store.recover(namespace(kind), acta_core::interface::Contact::unbroken()).await?;
+            fixture.store.recover(namespace(kind), Contact::unbroken()).await?;
         }
     }
     Ok(())

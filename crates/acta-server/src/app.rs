@@ -9,7 +9,7 @@ use acta::internal::private::PrivateLedger;
 use acta::internal::remote::Host;
 use acta::internal::test_clock::TestClock;
 use acta::internal::tokens::StoredToken;
-use acta::ops::{Alert, QueueList, QueueSummary, RecentAttempts, SummaryOptions, Trend};
+use acta::ops::{QueueList, RecentAttempts, SummaryOptions, Trend};
 use acta::outbox::Source;
 use acta_core::{Family, Name, Namespace, Result, Timestamp};
 use acta_ops::outbox::OutboxStatus;

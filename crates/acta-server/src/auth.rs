@@ -8,7 +8,7 @@ use acta::internal::CallerOps;
 use acta::internal::grants::{Right, Scope};
 use acta::internal::rights::Rights;
 use acta::internal::sessions;
-use acta::internal::tokens::{self, StoredToken, Token};
+use acta::internal::tokens::{self, Token};
 use acta_core::interface::{Claimant, Found, JobQuery};
 use acta_core::{Family, Label, Name, Namespace};
 use acta_ops::filter::Filter;
@@ -112,13 +112,14 @@ impl Caller {
         let bearer = header(&request.headers, "authorization").and_then(|value| value.split_once(' '));
         let bearer =
             bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, secret)| secret.trim());
-        let caller = match session_cookie(request).filter(|_| bearer.is_none() && app.config.sign_in.is_some()) {
-            Some(secret) => {
-                let token = Some(signed_in(app, secret).await?);
-                Self { token, is_owner: false, session: Some(secret.into()), access }.admitted()?
-            }
-            None => Self::of_secret(app, bearer.or_else(|| cookie(request, COOKIE)), access).await?,
-        };
+        let caller =
+            match session_cookie(request).as_deref().filter(|_| bearer.is_none() && app.config.sign_in.is_some()) {
+                Some(secret) => {
+                    let token = Some(signed_in(app, secret).await?);
+                    Self { token, is_owner: false, session: Some(secret.into()), access }.admitted()?
+                }
+                None => Self::of_secret(app, bearer.or(cookie(request, COOKIE).as_deref()), access).await?,
+            };
         // Even an open server tells a program that its token is revoked. A browser's old cookie does no harm.
         if caller.is_anonymous() {
             if bearer.is_some_and(|secret| secret.starts_with(tokens::SECRET_PREFIX))
@@ -299,6 +300,6 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     }
 }
 
-pub(crate) fn session_cookie(request: &Parts) -> Option<&str> {
+pub(crate) fn session_cookie(request: &Parts) -> Option<String> {
     cookie(request, COOKIE).filter(|secret| secret.starts_with(sessions::SECRET_PREFIX))
 }

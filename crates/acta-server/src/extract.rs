@@ -7,8 +7,8 @@ use acta_core::{JobId, Label, Namespace, Traceparent};
 use acta_ops::items::NewItem;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 

@@ -23,7 +23,9 @@ pub trait IdentityProvider: Send + Sync {
 /// The random values that tie a provider's answer to one browser.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Attempt {
+    /// Names the attempt in the answer.
     pub state: String,
+    /// The ID token must repeat it.
     pub nonce: String,
     /// For PKCE.
     pub verifier: String,
@@ -41,6 +43,7 @@ pub struct SignIn {
 }
 
 impl SignIn {
+    /// `url` is the address at which people reach the router.
     pub fn new(provider: Arc<dyn IdentityProvider>, policy: SessionPolicy, url: String) -> Self {
         Self { provider, policy, url, calls: Arc::new(Semaphore::new(MAX_CALLS)) }
     }

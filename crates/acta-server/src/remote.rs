@@ -15,7 +15,6 @@ use axum::routing::post;
 use crate::api::route::guard;
 use crate::app::{App, AppState};
 use crate::auth::{Access, Caller};
-use crate::extract;
 use crate::problem::{LEDGER_FAILURES, Problem};
 
 pub(crate) fn router(app: &Arc<App>) -> Router<Arc<App>> {

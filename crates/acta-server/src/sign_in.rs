@@ -1,16 +1,14 @@
 //! Signing in through an identity provider. The browser keeps the attempt in a cookie, so any server can finish it, and
 //! a stranger's request writes nothing to the ledger.
 
-use std::sync::Arc;
-
 use acta::internal::random_hex;
-use acta::internal::sessions::{Person, SessionPolicy};
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
-use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
+use cookie::time::Duration;
+use cookie::{Cookie, SameSite};
+use serde::Deserialize;
 
 use crate::app::{App, AppState};
 use crate::auth::{COOKIE, hidden};
@@ -30,9 +28,11 @@ impl SignIn {
     }
 
     /// The cookies are `Lax`, because the browser comes back from another site.
-    fn set_cookie(&self, text: &str) -> (&'static str, String) {
-        let secure = if self.url.starts_with("https://") { "; Secure" } else { "" };
-        ("set-cookie", format!("{text}; HttpOnly; SameSite=Lax{secure}"))
+    fn set_cookie(&self, name: &str, value: &str, max_age: Option<Duration>) -> (&'static str, String) {
+        let cookie = Cookie::build((name, value)).http_only(true).same_site(SameSite::Lax);
+        let mut cookie = cookie.secure(self.url.starts_with("https://")).build();
+        cookie.set_max_age(max_age);
+        ("set-cookie", cookie.to_string())
     }
 }
 
@@ -61,7 +61,7 @@ pub(crate) async fn begin(State(app): AppState, Query(given): Query<Parameters>)
     let attempt =
         Attempt { state: random_hex::<16>()?, nonce: random_hex::<16>()?, verifier: random_hex::<32>()?, page };
     let saved = serde_urlencoded::to_string(&attempt).map_err(Problem::internal)?;
-    let cookie = sign_in.set_cookie(&format!("{ATTEMPT_COOKIE}{}={saved}; Max-Age=900", attempt.state));
+    let cookie = sign_in.set_cookie(&format!("{ATTEMPT_COOKIE}{}", attempt.state), &saved, Some(Duration::minutes(15)));
     let address = sign_in.call(move |provider| provider.address(&attempt, given.again)).await?;
     Ok(([cookie], Redirect::to(&address)).into_response())
 }
@@ -73,6 +73,7 @@ pub(crate) async fn finish(
 ) -> Result<Response, Problem> {
     let (sign_in, name) = (SignIn::of(&app)?, format!("{ATTEMPT_COOKIE}{}", given.state));
     let attempt: Attempt = cookie(&request, &name)
+        .as_deref()
         .and_then(|saved| serde_urlencoded::from_str(saved).ok())
         .ok_or_else(|| Problem::forbidden("this sign-in has expired, or began in another browser; try again"))?;
     let page = format!("{}{}", sign_in.url, own_page(&attempt.page));
@@ -85,7 +86,7 @@ pub(crate) async fn finish(
         let secret = sign_in.policy.begin(&app.ledger, person).await;
         let secret = secret
             .map_err(|error| if error.is_forbidden() || error.is_invalid() { error.into() } else { hidden(error) })?;
-        Ok(([sign_in.set_cookie(&format!("{COOKIE}={secret}"))], Redirect::to(&page)))
+        Ok(([sign_in.set_cookie(COOKIE, &secret, None)], Redirect::to(&page)))
     };
-    Ok((AppendHeaders([sign_in.set_cookie(&format!("{name}=; Max-Age=0"))]), signed_in.await).into_response())
+    Ok((AppendHeaders([sign_in.set_cookie(&name, "", Some(Duration::ZERO))]), signed_in.await).into_response())
 }

@@ -197,13 +197,7 @@ async fn apply(fixture: &Fixture, step: &Step) -> String {
             match then {
                 Some(shape) => format!(
                     "{:?}",
-                    store
-                        .exchange(
-                            Some(wave),
-                            claim(fixture, *path, shape).await,
-                            acta_core::interface::ClaimOptions::default()
-                        )
-                        .await
+                    store.exchange(Some(wave), claim(fixture, *path, shape).await, ClaimOptions::default()).await
                 ),
                 None => format!("{:?}", store.settle(wave).await),
             }
@@ -320,11 +314,7 @@ async fn claim_twice(store: &dyn Store, claim: Claim, options: ClaimOptions) -> 
         return format!("{first:?}");
     }
     let second = store
-        .exchange(
-            Some(wave),
-            Claim::one(claim.namespace, claim.robot),
-            acta_core::interface::ClaimOptions::new(Some(key.clone()), false),
-        )
+        .exchange(Some(wave), Claim::one(claim.namespace, claim.robot), ClaimOptions::new(Some(key.clone()), false))
         .await;
     let record = store.records(KIND.into(), Some(key)).await.unwrap_or_else(|error| panic!("{error}")).pop();
     format!("{first:?} {second:?} {:?}", record.map(|record| (record.decode::<Receipt>(), record.expires_at)))

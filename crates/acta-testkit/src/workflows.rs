@@ -1,7 +1,7 @@
 //! Helpers for tests of dependencies and children.
 
 use acta_core::interface::{
-    Claimant, Enqueued, Failure, JobBatch, LinkQuery, Outcome, Relation, Spawn, Spawned, wait_for_children,
+    Claimant, Contact, Enqueued, Failure, JobBatch, LinkQuery, Outcome, Relation, Spawn, Spawned, wait_for_children,
 };
 use acta_core::model::{JobSpec, LinkStatus};
 use acta_core::{Job, JobId, Name, Result, State, StoreExt as _};
@@ -105,7 +105,7 @@ impl Fixture {
     /// The states of these jobs, after every queue has acted on its notices.
     pub async fn settled<const N: usize>(&self, ids: [&JobId; N]) -> [State; N] {
         while let Some(queue) = self.store.notified_queues().await.unwrap().pop() {
-            self.store.recover(queue, acta_core::interface::Contact::unbroken()).await.unwrap();
+            self.store.recover(queue, Contact::unbroken()).await.unwrap();
         }
         let mut states = [State::Ready; N];
         for (state, id) in states.iter_mut().zip(ids) {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use acta::internal::{private_folders, random_hex};
 use anyhow::Result;
-use ureq::http::Uri;
+use axum::http::Uri;
 
 /// Dropping it withdraws it.
 pub(crate) struct OwnerSecret {

@@ -1,6 +1,5 @@
 //! `--server`: the address, the token, and the HTTP transport to a server.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -10,9 +9,11 @@ use acta::Ledger;
 use acta::internal::remote::{self, Transport, Undelivered};
 use acta_core::{Clock, Error, Label};
 use anyhow::Result;
+use axum::body::Bytes;
+use axum::http::{HeaderValue, StatusCode, Uri};
+use reqwest::Client;
 use serde::de::DeserializeOwned;
-use ureq::http::{HeaderValue, StatusCode, Uri};
-use ureq::{Agent, Timeout};
+use tokio::time::timeout;
 
 use crate::exit::{CliError, Exit};
 use crate::{http, owner_secret};
@@ -20,7 +21,7 @@ use crate::{http, owner_secret};
 const TOKEN_VARIABLE: &str = "ACTA_TOKEN";
 const LEDGER_HEADER: &str = "acta-ledger";
 /// Bounds the memory that a wrong address can cost. A page of jobs is far smaller.
-const MAX_ANSWER_BYTES: u64 = 512 << 20;
+const MAX_ANSWER_BYTES: usize = 512 << 20;
 
 /// How long a response may take once it has begun.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(35);
@@ -62,11 +63,11 @@ impl ServerSettings {
             static WARNED: std::sync::Once = std::sync::Once::new();
             WARNED.call_once(|| tracing::warn!("the token goes to {} unencrypted; use https", self.url));
         }
-        let pool = Mutex::new((authorization.clone(), http::agent(&url, self.ca_file.as_deref(), self.patience)?));
+        let pool = Mutex::new((authorization.clone(), http::client(&url, self.ca_file.as_deref())?));
         // A token can report only its own workers.
         let credentials = authorization.as_ref().and_then(|value| value.to_str().ok());
         let place = format!("{} {}", self.url, credentials.unwrap_or_default());
-        let connection = Connection(Arc::new(Endpoint {
+        let connection = Connection {
             place: self.url.clone(),
             url,
             authorization,
@@ -74,7 +75,7 @@ impl ServerSettings {
             pool,
             ledger_id: OnceLock::new(),
             has_answered: false.into(),
-        }));
+        };
         Ok(remote::connect(Box::new(connection), clock, self.patience, worker).at(&place))
     }
 
@@ -82,17 +83,17 @@ impl ServerSettings {
     pub(crate) async fn get<T: DeserializeOwned>(&self, route: &str) -> Result<T> {
         let url: Uri = format!("{}{route}", self.url).parse()?;
         let (url, authorization) = or_owners(&url, self.authorization()?);
-        let mut request = http::agent(&url, self.ca_file.as_deref(), DOWNLOAD_TIMEOUT)?.get(&url);
+        let mut request = http::client(&url, self.ca_file.as_deref())?.get(url.to_string()).timeout(DOWNLOAD_TIMEOUT);
         if let Some(authorization) = authorization {
             request = request.header("authorization", authorization);
         }
-        let read = move || {
-            let mut response = request.call()?;
-            anyhow::ensure!(response.status().is_success(), "it answered {}", response.status());
-            Ok(response.body_mut().with_config().limit(MAX_ANSWER_BYTES).read_to_vec()?)
-        };
-        let unavailable = |error: anyhow::Error| Error::Unavailable { place: self.url.clone(), why: error.to_string() };
-        Ok(serde_json::from_slice(&crate::detached::run(read)?.await?.map_err(unavailable)?)?)
+        let unavailable = |why: String| Error::Unavailable { place: self.url.clone(), why };
+        let response = request.send().await.map_err(|error| unavailable(http::describe(&error)))?;
+        if !response.status().is_success() {
+            return Err(unavailable(format!("it answered {}", response.status())).into());
+        }
+        let bytes = http::body(response, MAX_ANSWER_BYTES).await.map_err(|error| unavailable(format!("{error:#}")))?;
+        Ok(serde_json::from_slice(&bytes)?)
     }
 
     fn authorization(&self) -> Result<Option<HeaderValue>> {
@@ -124,74 +125,66 @@ fn or_owners(url: &Uri, token: Option<HeaderValue>) -> (Uri, Option<HeaderValue>
     found.map_or_else(|| (url.clone(), token), |(url, secret)| (url, bearer(&secret)))
 }
 
-struct Endpoint {
+struct Connection {
     place: String,
     url: Uri,
     authorization: Option<HeaderValue>,
     ca_file: Option<PathBuf>,
     /// The open connections, and the credentials for which they were opened.
-    pool: Mutex<(Option<HeaderValue>, Agent)>,
+    pool: Mutex<(Option<HeaderValue>, Client)>,
     /// The server refuses a request that names another ledger than its own.
     ledger_id: OnceLock<HeaderValue>,
     has_answered: AtomicBool,
 }
 
-struct Connection(Arc<Endpoint>);
-
 #[async_trait::async_trait]
 impl Transport for Connection {
     fn place(&self) -> &str {
-        &self.0.place
+        &self.place
     }
 
-    async fn send(&self, message: Arc<[u8]>, timeout: Duration) -> Result<Vec<u8>, Undelivered> {
-        let endpoint = Arc::clone(&self.0);
-        let receiver = crate::detached::run(move || endpoint.post(&message, timeout))
-            .map_err(|error| Undelivered::NotSent(format!("cannot start a thread: {error}")))?;
-        receiver.await.unwrap_or_else(|_| Err(Undelivered::Unanswered("the request was aborted".into())))
-    }
-}
-
-impl Endpoint {
-    /// A connection from before this user's server started may lead to someone else, and must not carry its secret.
-    fn agent(&self, authorization: Option<&HeaderValue>) -> Result<Agent> {
-        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
-        if pool.0.as_ref() != authorization {
-            *pool = (authorization.cloned(), http::agent(&self.url, self.ca_file.as_deref(), DOWNLOAD_TIMEOUT)?);
-        }
-        Ok(pool.1.clone())
-    }
-
-    fn post(&self, message: &[u8], timeout: Duration) -> Result<Vec<u8>, Undelivered> {
+    async fn send(&self, message: Arc<[u8]>, patience: Duration) -> Result<Vec<u8>, Undelivered> {
         let (url, authorization) = or_owners(&self.url, self.authorization.clone());
-        let agent = self.agent(authorization.as_ref()).map_err(|error| Undelivered::NotSent(error.to_string()))?;
-        let mut request = agent
-            .post(url)
+        let client = self.client(authorization.as_ref()).map_err(|error| Undelivered::NotSent(error.to_string()))?;
+        let mut request = client
+            .post(url.to_string())
             .header(LEDGER_HEADER, self.ledger_id.get().cloned().unwrap_or(HeaderValue::from_static("unknown")))
-            .config()
-            .timeout_send_body(Some(timeout))
-            .timeout_recv_response(Some(timeout))
-            .timeout_global(Some(timeout + DOWNLOAD_TIMEOUT))
-            .build();
+            .header("content-type", remote::MEDIA_TYPE)
+            .timeout(patience + DOWNLOAD_TIMEOUT)
+            .body(Bytes::from_owner(message));
         if let Some(authorization) = &authorization {
             request = request.header("authorization", authorization);
         }
-        let response = request.content_type(remote::MEDIA_TYPE).send(message).map_err(|error| self.failure(&error))?;
+        let silence = |_| Undelivered::Unanswered(format!("it did not answer within {} s", patience.as_secs()));
+        let response =
+            timeout(patience, request.send()).await.map_err(silence)?.map_err(|error| self.failure(&error))?;
         if let Some(id) = response.headers().get(LEDGER_HEADER) {
             self.ledger_id.get_or_init(|| id.clone());
         }
-        let (status, mut body) = (response.status(), response.into_body());
-        let is_answer = status == StatusCode::OK && body.mime_type() == Some(remote::MEDIA_TYPE);
-        let bytes = body.with_config().limit(MAX_ANSWER_BYTES).read_to_vec();
+        let (status, media_type) = (response.status(), response.headers().get("content-type"));
+        let is_answer = status == StatusCode::OK
+            && media_type.is_some_and(|given| given.as_bytes().starts_with(remote::MEDIA_TYPE.as_bytes()));
+        let bytes = http::body(response, MAX_ANSWER_BYTES).await;
         if is_answer {
             self.has_answered.store(true, Ordering::Relaxed);
-            return bytes.map_err(|error| Undelivered::Unanswered(error.to_string()));
+            return bytes.map_err(|error| Undelivered::Unanswered(format!("{error:#}")));
         }
         if status == StatusCode::UNAUTHORIZED && or_owners(&self.url, self.authorization.clone()).1 != authorization {
             return Err(Undelivered::NotSent("the server has just started or stopped".into()));
         }
         let problem = serde_json::from_slice::<serde_json::Value>(&bytes.unwrap_or_default()).unwrap_or_default();
         Err(self.refusal(status, problem["detail"].as_str()))
+    }
+}
+
+impl Connection {
+    /// A connection from before this user's server started may lead to someone else, and must not carry its secret.
+    fn client(&self, authorization: Option<&HeaderValue>) -> Result<Client> {
+        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        if pool.0.as_ref() != authorization {
+            *pool = (authorization.cloned(), http::client(&self.url, self.ca_file.as_deref())?);
+        }
+        Ok(pool.1.clone())
     }
 
     /// Classifies an error status. `detail` is the server's explanation; a proxy gives none.
@@ -220,40 +213,19 @@ impl Endpoint {
         }
     }
 
-    fn failure(&self, error: &ureq::Error) -> Undelivered {
-        use ureq::Error::{ConnectProxyFailed, ConnectionFailed, HostNotFound, Io, Rustls};
-        let cause = match error {
-            Io(cause) => cause.to_string(),
-            other => other.to_string(),
-        };
-        let tls = match error {
-            Io(cause) => cause.get_ref().and_then(|cause| cause.downcast_ref()),
-            Rustls(cause) => Some(cause),
-            _ => None,
-        };
-        let misconfigured = |fix| Undelivered::Refused(Error::misconfigured(&self.place, format!("{cause}; {fix}")));
-        let is_unreachable = |kind| {
-            matches!(kind, ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable)
-        };
-        match (error, tls) {
-            (_, Some(rustls::Error::InvalidCertificate(_))) => {
-                misconfigured("use a host name that the certificate lists, and --ca-file for a private authority")
+    fn failure(&self, error: &reqwest::Error) -> Undelivered {
+        let is_garbled = http::causes(error).any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_parse));
+        let fix = match http::causes(error).find_map(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(_)) => {
+                "use a host name that the certificate lists, and --ca-file for a private authority"
             }
-            (_, Some(rustls::Error::InvalidMessage(_))) => {
-                misconfigured("check whether the URL should start with http://")
+            Some(rustls::Error::InvalidMessage(_)) => "check whether the URL should start with http://",
+            _ if is_garbled && self.url.scheme_str() == Some("http") => {
+                "check whether the URL should start with https://"
             }
-            (ureq::Error::Protocol(_), _) if self.url.scheme_str() == Some("http") => {
-                misconfigured("check whether the URL should start with https://")
-            }
-            (Io(io), _) if is_unreachable(io.kind()) || cause.contains("lookup address") => Undelivered::NotSent(cause),
-            (
-                HostNotFound
-                | ConnectionFailed
-                | ConnectProxyFailed(_)
-                | ureq::Error::Timeout(Timeout::Resolve | Timeout::Connect),
-                _,
-            ) => Undelivered::NotSent(cause),
-            _ => Undelivered::Unanswered(cause),
-        }
+            _ if error.is_connect() => return Undelivered::NotSent(http::describe(error)),
+            _ => return Undelivered::Unanswered(http::describe(error)),
+        };
+        Undelivered::Refused(Error::misconfigured(&self.place, format!("{}; {fix}", http::describe(error))))
     }
 }

@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::checks::MAX_REPORTED;
 use crate::interface::{Contents, Finding, Store};
-use crate::value::{Attachment, AttachmentId, JobId, Namespace, Result, hex};
+use crate::value::{Attachment, AttachmentId, JobId, Namespace, Result};
 
 const FIX: &str = "restore it from a backup, or add the job again with its files";
 
@@ -62,5 +62,5 @@ async fn is_whole(store: &dyn Store, job: &JobId, file: &Attachment) -> Result<b
             chunk => digest.update(chunk?),
         }
     }
-    Ok(hex(&digest.finalize()) == file.sha256)
+    Ok(hex::encode(digest.finalize()) == file.sha256)
 }

@@ -52,7 +52,7 @@ pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timest
     read_any_format(&mut input, &mut collector)?;
     // The footer belongs to the digest too.
     std::io::copy(&mut input, &mut std::io::sink())?;
-    Ok(Imported { sha256: acta_core::value::hex(&input.1.finalize()), ..collector.imported })
+    Ok(Imported { sha256: hex::encode(input.1.finalize()), ..collector.imported })
 }
 
 fn read_any_format(input: impl Read, collector: &mut Collector<'_>) -> Result<()> {

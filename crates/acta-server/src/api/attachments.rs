@@ -19,7 +19,7 @@ use super::route::{Route, route};
 use super::{List, list};
 use crate::app::AppState;
 use crate::auth::{Access, Caller, claimant};
-use crate::extract::{self, IdempotencyKey, Job, Params, Path, Queue};
+use crate::extract::{IdempotencyKey, Job, Params, Path, Queue};
 use crate::problem::{LEDGER_FAILURES, Problem, Reply};
 
 const BYTES: &str = "application/octet-stream";

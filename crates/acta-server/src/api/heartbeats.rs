@@ -16,7 +16,7 @@ use super::robots::{AHEAD, ItemResult, Names, ROBOT, claims_ahead};
 use super::route::{Route, route};
 use crate::app::AppState;
 use crate::auth::{Caller, claimant};
-use crate::extract::{self, Body, Queue};
+use crate::extract::{Body, Queue};
 use crate::problem::{Problem, Reply};
 
 pub(super) const WORKER: &str = "13 random hexadecimal digits that identify this run of the robot. Its leases then outlast an outage, its death can be reported, and a lost lease uses no attempt.";

@@ -15,8 +15,8 @@ use utoipa::{PartialSchema, ToSchema};
 
 use crate::app::App;
 use crate::auth::{Access, Caller};
+use crate::identity;
 use crate::problem::Problem;
-use crate::{bare_names, identity};
 
 pub(super) struct Route {
     method: String,

@@ -3,18 +3,12 @@
 mod attempts;
 mod waiting;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
-use std::hash::{BuildHasher as _, Hash};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use acta::ops::{ClaimRequest, JobView};
-use acta_core::interface::{ClaimOutcome, EmptyClaim, Outlook, Settlement};
-use acta_core::model::HolderId;
-use acta_core::{Label, Name, Namespace, Span};
-use tokio::sync::{RwLock, RwLockWriteGuard};
-use tokio::time::{Instant, sleep};
-use tokio_util::sync::CancellationToken;
+use acta_core::interface::{ClaimOutcome, EmptyClaim, Settlement};
+use acta_core::{Namespace, Span};
+use tokio::time::sleep;
 
 use self::attempts::{Exchanged, Poll, exchange};
 use crate::app::App;

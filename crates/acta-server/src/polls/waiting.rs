@@ -7,15 +7,13 @@
 //! Idle polls look again at the same moment, so that they share one statement on PostgreSQL, and one transaction on
 //! SQLite.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{LazyLock, Mutex, Weak};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use acta::ops::{ClaimRequest, Claims};
+use acta_core::Result;
 use acta_core::interface::{EmptyReason, Outlook};
-use acta_core::{Label, Result};
 use futures_util::future::{select_all, try_join_all};
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::Terms;

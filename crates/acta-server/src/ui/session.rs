@@ -7,6 +7,9 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 
 use crate::anonymous::check_origin;
+use cookie::time::Duration;
+use cookie::{Cookie, SameSite};
+
 use crate::app::AppState;
 use crate::auth::{Access, COOKIE, Caller, hidden, session_cookie};
 use crate::headers::header;
@@ -21,7 +24,7 @@ pub(super) async fn sign_in(State(app): AppState, request: Parts) -> Result<Resp
 
 pub(super) async fn sign_out(State(app): AppState, request: Parts) -> Result<Response, Problem> {
     let response = set_cookie(&request, None)?;
-    if let Some(secret) = session_cookie(&request) {
+    if let Some(secret) = session_cookie(&request).as_deref() {
         sessions::sign_out(&app.ledger, secret).await.map_err(hidden)?;
     }
     Ok(response)
@@ -31,8 +34,8 @@ pub(super) async fn sign_out(State(app): AppState, request: Parts) -> Result<Res
 fn set_cookie(request: &Parts, secret: Option<&str>) -> Result<Response, Problem> {
     check_origin(request)?;
     let is_https = header(&request.headers, "origin").is_some_and(|origin| origin.starts_with("https://"));
-    let secure = if is_https { "; Secure" } else { "" };
-    let expiry = if secret.is_none() { "; Max-Age=0" } else { "" };
-    let cookie = format!("{COOKIE}={}; HttpOnly; SameSite=Strict{secure}{expiry}", secret.unwrap_or_default());
-    Ok((StatusCode::NO_CONTENT, [("set-cookie", cookie)]).into_response())
+    let cookie = Cookie::build((COOKIE, secret.unwrap_or_default())).http_only(true).same_site(SameSite::Strict);
+    let mut cookie = cookie.secure(is_https).build();
+    cookie.set_max_age(secret.is_none().then_some(Duration::ZERO));
+    Ok((StatusCode::NO_CONTENT, [("set-cookie", cookie.to_string())]).into_response())
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::common::child::{add, claim, label, numbered, queue, settle};
 use acta_core::interface::{
-    Action, Delivered, Hold, JobBatch, JobFilter, JobQuery, Operation, Outcome, QueueFilter, Settlement, Wave,
+    Action, Contact, Delivered, Hold, JobBatch, JobFilter, JobQuery, Operation, Outcome, QueueFilter, Settlement, Wave,
 };
 use acta_core::loops::relay::delivery_key;
 use acta_core::model::{Dedup, JobSpec};
@@ -341,7 +341,7 @@ fn batch_reads_and_writes_the_file_once() {
     };
     assert_eq!(counted(&settles), (1, 1));
     let nothing = |store: &FileStore| {
-        assert_eq!(block_on(store.recover(queue(), acta_core::interface::Contact::unbroken())).unwrap(), 0)
+        assert_eq!(block_on(store.recover(queue(), Contact::unbroken())).unwrap(), 0);
     };
     assert_eq!(counted(&nothing), (1, 0), "a no-op should not write");
 }

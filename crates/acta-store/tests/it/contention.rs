@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use acta_core::interface::{
-    Action, Claim, ClaimOutcome, Claimant, Failure, Heartbeats, Hold, JobBatch, JobFilter, Operation, Outcome,
-    Settlement, Wave,
+    Action, Claim, ClaimOptions, ClaimOutcome, Claimant, Contact, Failure, Heartbeats, Hold, JobBatch, JobFilter,
+    Operation, Outcome, Settlement, Wave,
 };
 use acta_core::model::JobSpec;
 use acta_core::{Error, JobId, Label, Namespace, QueueSettings, Span, Store, StoreExt as _};
@@ -101,7 +101,7 @@ async fn work(client: Client, robot: String) -> Result<(), Error> {
             .exchange(
                 Some(Wave { namespace: queue(), settlements: std::mem::take(&mut wave) }),
                 claim,
-                acta_core::interface::ClaimOptions::default(),
+                ClaimOptions::default(),
             )
             .await?;
         let ClaimOutcome::Claimed(jobs) = exchanged.1.outcome else { continue };
@@ -143,7 +143,7 @@ async fn operate(client: Client, mut seed: u64) -> Result<(), Error> {
 /// Recovers and prunes.
 async fn run_maintenance(client: Client) -> Result<(), Error> {
     while client.goes_on() {
-        client.store.recover(queue(), acta_core::interface::Contact::unbroken()).await?;
+        client.store.recover(queue(), Contact::unbroken()).await?;
         client.store.prune(queue(), 50).await?;
     }
     Ok(())

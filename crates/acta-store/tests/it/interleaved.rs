@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::common::session::{Session, ledger};
-use acta_core::interface::{Claim, ClaimOutcome, Claimant, Hold, JobBatch, Outcome, Settlement, Wave};
+use acta_core::interface::{Claim, ClaimOptions, ClaimOutcome, Claimant, Hold, JobBatch, Outcome, Settlement, Wave};
 use acta_core::model::JobSpec;
 use acta_core::{Error, Name, OnDuplicate, Store, StoreExt as _};
 use acta_store::{PostgresStore, postgres};
@@ -61,11 +61,7 @@ async fn a_blocked_claim_sees_a_concurrent_queue_pause() {
         let (id, claimant) = (head[0].identity.id.clone(), Claimant::fence(head[0].standing.fence));
         let settlements = vec![Settlement { id, claimant, outcome: Outcome::Succeeded(None) }];
         exchanging
-            .exchange(
-                Some(Wave { namespace: namespace("q"), settlements }),
-                claim(10),
-                acta_core::interface::ClaimOptions::default(),
-            )
+            .exchange(Some(Wave { namespace: namespace("q"), settlements }), claim(10), ClaimOptions::default())
             .await
     });
     until_blocked(&other).await;

@@ -173,11 +173,11 @@ fn a_database_keeps_unknown_settings_and_hides_unknown_events(store: &dyn Store,
     block_on(store.queues(QueueFilter { namespace: None, activity: Some(1) })).unwrap();
     block_on(store.diagnose(id)).unwrap();
     assert!(
-        block_on(acta_core::interface::parts::contents(&*store, queue())).is_err(),
+        block_on(acta_core::interface::parts::contents(store, queue())).is_err(),
         "in a ledger of this format, they are damage"
     );
     run("UPDATE @ledger SET format = format + 1");
-    assert_eq!(block_on(acta_core::interface::parts::contents(&*store, queue())).unwrap().history.len(), 2);
+    assert_eq!(block_on(acta_core::interface::parts::contents(store, queue())).unwrap().history.len(), 2);
 }
 
 #[test]

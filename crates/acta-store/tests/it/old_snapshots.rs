@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use acta_core::interface::{
-    Action, Claim, Claimant, Failure, Hold, LaneFilter, Outcome, QueueFilter, Settlement, Wave,
+    Action, Claim, Claimant, Contact, Failure, Hold, LaneFilter, Outcome, QueueFilter, Settlement, Wave,
 };
 use acta_core::model::{FailureKind, JobSpec, Tally};
 use acta_core::{Backoff, Job, Name, State};
@@ -51,7 +51,7 @@ async fn drain(fixture: &Fixture) {
 async fn maintain_after(fixture: &Fixture, seconds: i64) {
     fixture.add_one("q", spec! { run_at: Some(Fixture::at(86_400)), ..new_job() }).await;
     fixture.pass(seconds);
-    fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("q"), Contact::unbroken()).await.unwrap();
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn the_cost_of_a_job_does_not_grow_under_an_old_snapshot() {
             fixture.add("q", (0..LANES).map(|lane| task(lane, round * LANES + lane)).collect()).await;
             drain(fixture).await;
             fixture.pass(2);
-            fixture.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
+            fixture.store.recover(queue(), Contact::unbroken()).await.unwrap();
             fixture.store.prune(queue(), 1_000).await.unwrap();
         }
         let by_name = || Claim { names: Some(vec![Name::trusted("task")]), ..Claim::one(queue(), label("r")) };

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use crate::common::child::{add, label, numbered, queue};
 use crate::common::session::{Session, ledger};
-use acta_core::interface::{Action, Claim, ClaimOutcome, Claimant, Heartbeats, Operation, Outcome, Settlement, Wave};
+use acta_core::interface::{
+    Action, Claim, ClaimOptions, ClaimOutcome, Claimant, Heartbeats, Operation, Outcome, Settlement, Wave,
+};
 use acta_core::{Job, State, Store, StoreExt as _};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::postgres::{Server, free_port, not_root};
@@ -86,11 +88,7 @@ async fn work(store: Arc<PostgresStore>, task: usize) -> usize {
             })
             .collect();
         let (answers, claimed) = store
-            .exchange(
-                Some(Wave { namespace: queue(), settlements }),
-                claim.clone(),
-                acta_core::interface::ClaimOptions::default(),
-            )
+            .exchange(Some(Wave { namespace: queue(), settlements }), claim.clone(), ClaimOptions::default())
             .await
             .unwrap();
         done += answers.into_iter().map(|answer| assert_eq!(answer.unwrap().state, State::Succeeded)).count();

@@ -106,7 +106,7 @@ async fn everything(ledger: &Path) {
         ..acta_core::Definition::new(name.clone())
     };
     store.define(definition).await.unwrap();
-    acta_testkit::fixture::set_defaults(&*store, queue(), acta_core::QueueSettings::default()).await.unwrap();
+    acta_testkit::fixture::set_defaults(store, queue(), acta_core::QueueSettings::default()).await.unwrap();
     let jobs = vec![
         spec! { lane: Some(label("L")), dedup: Some(keyed("a", false)), ..numbered(0) },
         spec! { lane: Some(label("L")), dedup: Some(keyed("b", true)), ..numbered(1) },

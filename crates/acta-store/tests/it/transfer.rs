@@ -9,8 +9,8 @@ use std::sync::Arc;
 use crate::common::child::{add, claim, label, numbered, open_at, queue, settle};
 use acta_core::admin::copy;
 use acta_core::interface::{
-    Action, Claimant, Failure, Heartbeats, Hold, JobBatch, JobUpdate, Mark, Operation, Outcome, QueueFilter, Report,
-    Settlement, Wave,
+    Action, ClaimOptions, Claimant, Contact, Failure, Heartbeats, Hold, JobBatch, JobUpdate, Mark, Operation, Outcome,
+    QueueFilter, Report, Settlement, Wave,
 };
 use acta_core::model::{Activity, Dedup, FailureKind, Presence, WorkerInfo};
 use acta_core::{
@@ -80,7 +80,7 @@ async fn populate(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
     store.define(definition).await.unwrap();
     store.define(Definition::new(Name::new("name", "Never.used").unwrap())).await.unwrap();
     let settings = QueueSettings { lease: Some(Span::from_millis(30_000)), retention: None };
-    acta_testkit::fixture::set_defaults(&*store, queue(), settings).await.unwrap();
+    acta_testkit::fixture::set_defaults(store, queue(), settings).await.unwrap();
     let keyed = |key: &str, while_live| Some(Dedup { key: label(key), while_live });
     let jobs = vec![
         spec! { lane: Some(label("north")), key: Some(label("INV-1")), dedup: keyed("a", false), ..numbered(0) },
@@ -102,7 +102,7 @@ async fn populate(store: &dyn Store, clock: &ManualClock) -> Vec<JobId> {
     let urgent = spec! { priority: Some(99), ..numbered(1) };
     store.add(JobBatch::new(plain, vec![numbered(1), urgent])).await.unwrap();
     let empty = Namespace::job_queue("empty").unwrap();
-    acta_testkit::fixture::set_defaults(&*store, empty, QueueSettings::default()).await.unwrap();
+    acta_testkit::fixture::set_defaults(store, empty, QueueSettings::default()).await.unwrap();
     clock.advance_ms(1_000);
     let signal = Name::new("signal", "go").unwrap();
     let act = async |id: &JobId, action: Action| {
@@ -224,7 +224,7 @@ fn workers_and_throughput_are_not_copied() {
             source.store.heartbeat(beats).await.unwrap();
             copy(&*source.store, &*target.store, ("one", "other"), Fixture::new().clock.now()).await.unwrap();
             // Trigger counter aggregation in stores that defer it.
-            target.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
+            target.store.recover(queue(), Contact::unbroken()).await.unwrap();
             for (fixture, count) in [(&source, 1), (&target, 0)] {
                 let Activity { workers, minutes, .. } = fixture.activity(&queue().to_string(), 1_440).await;
                 assert_eq!((workers.len(), minutes.len()), (count, count), "from {from} to {to}");
@@ -306,12 +306,12 @@ fn copied_source_rejects_writes_and_names_the_target() {
                 add(&*store, vec![numbered(1)]).await.map(|_| ()),
                 store.claim(one.clone()).await.map(|_| ()),
                 store.settle(wave.clone()).await.map(|_| ()),
-                store.exchange(Some(wave), one, acta_core::interface::ClaimOptions::default()).await.map(|_| ()),
+                store.exchange(Some(wave), one, ClaimOptions::default()).await.map(|_| ()),
                 store.heartbeat(beats).await.map(|_| ()),
                 store.report(report, None).await.map(drop),
                 store.operate(operation).await.map(|_| ()),
                 store.hold(hold).await,
-                store.recover(queue(), acta_core::interface::Contact::unbroken()).await.map(|_| ()),
+                store.recover(queue(), Contact::unbroken()).await.map(|_| ()),
                 store.prune(queue(), 10).await.map(|_| ()),
                 acta_testkit::fixture::set_defaults(&*store, queue(), QueueSettings::default()).await,
                 store.define(Definition::new(Name::new("name", "x").unwrap())).await,

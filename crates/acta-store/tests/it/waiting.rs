@@ -2,7 +2,7 @@
 
 use acta_core::interface::receipt::{NOT_REPEATED, REPEATED};
 use acta_core::interface::{
-    Action, Claim, ClaimOptions, ClaimOutcome, Hold, JobBatch, NextOutlook, Outlook, Record, RecordKind,
+    Action, Claim, ClaimOptions, ClaimOutcome, Contact, Hold, JobBatch, NextOutlook, Outlook, Record, RecordKind,
 };
 use acta_core::{Name, Span, Store};
 use acta_store::{SqliteStore, sqlite};
@@ -35,7 +35,7 @@ fn a_claim_is_idle_until_it_has_something_to_do() {
 
         fixture.pass(5);
         assert!(!is_idle("q", Some(&["other"])).await, "any claim processes a due job");
-        fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
+        fixture.store.recover(namespace("q"), Contact::unbroken()).await.unwrap();
         assert!(is_idle("q", Some(&["other", ""])).await && is_idle("q", Some(&[])).await);
         assert!(!is_idle("q", Some(&["other", "mail"])).await && !is_idle("q", None).await);
 

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use acta_core::interface::Action;
+use acta_core::interface::{Action, Contact};
 use acta_core::{JobId, State, StoreExt as _};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::fixture::{label, namespace, new_job};
@@ -63,7 +63,7 @@ fn pending_jobs_join_their_lanes_in_rounds() {
         let job = spec! { lane: Some(label("d")), ..new_job() };
         let behind = rig.measure("an enqueue", async |fixture| fixture.add_one("q", job).await).await;
         while rig.fixture.store.job(behind.clone()).await.unwrap().job.standing.lane.is_none() {
-            rig.fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
+            rig.fixture.store.recover(namespace("q"), Contact::unbroken()).await.unwrap();
         }
         let place = async |id: JobId| rig.fixture.store.job(id).await.unwrap().job.standing.place;
         assert!(place(last).await < place(behind).await);

@@ -1,6 +1,6 @@
 //! Queue policies, deletion, logs, records and search.
 
-use acta_core::interface::{Failure, Heartbeats, JobBatch, JobFilter, JobQuery, Outcome, Record, RecordKind};
+use acta_core::interface::{Contact, Failure, Heartbeats, JobBatch, JobFilter, JobQuery, Outcome, Record, RecordKind};
 use acta_core::model::{FailureKind, Presence};
 use acta_core::{Backoff, Name, QueueConfig, State, StoreExt as _, Timestamp};
 
@@ -29,7 +29,7 @@ pub async fn a_policy_applies_to_every_new_job(fixture: Fixture) {
         (Some(Name::trusted("book")), Some(Backoff::None), 7)
     );
     fixture.pass(2);
-    fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("q"), Contact::unbroken()).await.unwrap();
     assert_eq!(fixture.state(&plain).await, State::Failed, "a lost job is not run again");
 }
 

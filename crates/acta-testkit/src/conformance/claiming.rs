@@ -1,6 +1,6 @@
 //! Which jobs a claim returns, and the reasons for an empty claim.
 
-use acta_core::interface::{Action, Claim, ClaimOutcome, EmptyReason, Hold, LeftOut, Outcome};
+use acta_core::interface::{Action, Claim, ClaimOutcome, Contact, EmptyReason, Hold, LeftOut, Outcome};
 use acta_core::{Name, Namespace, State, StoreExt as _};
 
 use crate::fixture::{Fixture, ids, in_lane, label, namespace, new_job};
@@ -176,7 +176,7 @@ pub async fn paused_queue_or_lane_recovers_only_cancellations(fixture: Fixture) 
     fixture.act(path, &jobs[0], Action::Cancel { force: false }).await.unwrap();
     fixture.store.hold(hold(path, None, true)).await.unwrap();
     fixture.pass(100);
-    assert_eq!(fixture.store.recover(namespace(path), acta_core::interface::Contact::unbroken()).await, Ok(2));
+    assert_eq!(fixture.store.recover(namespace(path), Contact::unbroken()).await, Ok(2));
     let states = [State::Cancelled, State::Claimed, State::Ready];
     for (id, state) in jobs.iter().zip(states) {
         assert_eq!(fixture.state(id).await, state);
@@ -219,7 +219,5 @@ pub async fn out_of_range_counts_are_rejected(fixture: Fixture) {
     let job = fixture.claim_one(Q, "r").await;
     fixture.settle(Q, &job, Outcome::Release).await.unwrap();
     let unknown: Namespace = namespace("queues/none");
-    assert!(
-        fixture.store.recover(unknown, acta_core::interface::Contact::unbroken()).await.unwrap_err().is_not_found()
-    );
+    assert!(fixture.store.recover(unknown, Contact::unbroken()).await.unwrap_err().is_not_found());
 }

@@ -1,6 +1,6 @@
 //! Why claims end, and what each reason costs.
 
-use acta_core::interface::{Action, Claim, ClaimOptions, ClaimOutcome, Interruption, Outcome};
+use acta_core::interface::{Action, Claim, ClaimOptions, ClaimOutcome, Contact, Interruption, Outcome};
 use acta_core::model::EndReason;
 use acta_core::rules::timeouts::timed_out;
 use acta_core::{Job, JobId, State, StoreExt as _};
@@ -34,11 +34,11 @@ pub async fn a_dead_worker_that_reports_timeouts_loses_its_lease(fixture: Fixtur
     let advice = fixture.store.diagnose(id.clone()).await.unwrap().advice;
     assert!(advice.contains(&format!("last heard from at {}", Fixture::at(69))), "{advice}");
     fixture.pass(1);
-    fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("q"), Contact::unbroken()).await.unwrap();
     assert!(fixture.settle("q", &first, timed_out()).await.unwrap_err().is_lease_lost());
     fixture.claim_one("q", "other").await;
     fixture.pass(60);
-    fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("q"), Contact::unbroken()).await.unwrap();
     assert_eq!(endings(&fixture, &id).await, [EndReason::WorkerLost, EndReason::TimedOut]);
 }
 

@@ -1,6 +1,6 @@
 //! What saved steps mean for a job's cancellation, attempts and restarts.
 
-use acta_core::interface::{Action, Claimant, Failure, JobUpdate, Outcome, Relation, Report, Restart};
+use acta_core::interface::{Action, Claimant, Contact, Failure, JobUpdate, Outcome, Relation, Report, Restart};
 use acta_core::model::FailureKind;
 use acta_core::{Backoff, Job, JobId, Span, State, StoreExt as _};
 
@@ -48,7 +48,7 @@ pub async fn attempts_and_back_off_count_from_the_last_saved_step(fixture: Fixtu
             fixture.settle("q", &job, Outcome::Failed(broken())).await.unwrap();
         } else {
             fixture.pass(60);
-            fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
+            fixture.store.recover(namespace("q"), Contact::unbroken()).await.unwrap();
         }
         let standing = fixture.found(&id).await.job.standing;
         assert_eq!((standing.state, standing.attempts), (State::Scheduled, 1), "turn {turn}");

@@ -1,6 +1,6 @@
 //! Deduplication keys.
 
-use acta_core::interface::{Action, Failure, Outcome};
+use acta_core::interface::{Action, Contact, Failure, Outcome};
 use acta_core::model::{Dedup, FailureKind, JobSpec};
 use acta_core::{Name, State, StoreExt as _};
 
@@ -79,7 +79,7 @@ pub async fn key_expires_with_the_tombstone(fixture: Fixture) {
         }
     }
     fixture.pass(1);
-    fixture.store.recover(namespace("transactions/expired"), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("transactions/expired"), Contact::unbroken()).await.unwrap();
     let add = async |key: &str| {
         let path = format!("transactions/{key}");
         fixture.try_add(&path, vec![with_key(key)]).await.unwrap().remove(0)

@@ -1,6 +1,6 @@
 //! Leases, heartbeats, lost leases and job expiry.
 
-use acta_core::interface::{Action, Claim, Claimant, EmptyReason, Failure, JobUpdate, Outcome, QueueFilter};
+use acta_core::interface::{Action, Claim, Claimant, Contact, EmptyReason, Failure, JobUpdate, Outcome, QueueFilter};
 use acta_core::model::{CauseCode, EventKind, FailureKind, JobSpec};
 use acta_core::{Definition, Name, QueueSettings, Span, State, StoreExt as _};
 
@@ -215,8 +215,8 @@ pub async fn recover_requeues_without_claiming(fixture: Fixture) {
     let job = fixture.claim_for(Q, "r", 1).await;
     let due = fixture.add_one(Q, spec! { run_at: Some(Fixture::at(2)), ..new_job() }).await;
     fixture.pass(2);
-    assert_eq!(fixture.store.recover(namespace(Q), acta_core::interface::Contact::unbroken()).await, Ok(2));
-    assert_eq!(fixture.store.recover(namespace(Q), acta_core::interface::Contact::unbroken()).await, Ok(0));
+    assert_eq!(fixture.store.recover(namespace(Q), Contact::unbroken()).await, Ok(2));
+    assert_eq!(fixture.store.recover(namespace(Q), Contact::unbroken()).await, Ok(0));
     assert_eq!((fixture.state(&lapsed).await, fixture.state(&due).await), (State::Ready, State::Ready));
     let item = fixture.item(&lapsed).await;
     assert_eq!((item.lost_leases, item.attempts, item.fence), (Some(1), 1, Some(1)));
@@ -270,7 +270,7 @@ pub async fn expired_job_is_never_claimed(fixture: Fixture) {
     fixture.pass(10);
     assert_eq!(fixture.store.diagnose(jobs[0].clone()).await.unwrap().reason, CauseCode::Expired);
     assert_eq!(ids(&fixture.claim(Q, "r", 10).await), jobs[1_005..]);
-    assert_eq!(fixture.store.recover(namespace(Q), acta_core::interface::Contact::unbroken()).await, Ok(5));
+    assert_eq!(fixture.store.recover(namespace(Q), Contact::unbroken()).await, Ok(5));
 }
 
 /// One call promotes at most 1,000 due jobs, ordered by due time and then position.
@@ -280,11 +280,11 @@ pub async fn promotion_is_limited_to_a_thousand_due_jobs(fixture: Fixture) {
     jobs.push(due(10));
     let jobs = fixture.add(Q, jobs).await;
     fixture.pass(30);
-    assert_eq!(fixture.store.recover(namespace(Q), acta_core::interface::Contact::unbroken()).await, Ok(1_000));
+    assert_eq!(fixture.store.recover(namespace(Q), Contact::unbroken()).await, Ok(1_000));
     assert_eq!(fixture.state(&jobs[1_005]).await, State::Ready, "the earliest due time comes first");
     assert_eq!(fixture.state(&jobs[998]).await, State::Ready, "position breaks ties");
     assert_eq!(fixture.state(&jobs[999]).await, State::Scheduled);
-    assert_eq!(fixture.store.recover(namespace(Q), acta_core::interface::Contact::unbroken()).await, Ok(6));
+    assert_eq!(fixture.store.recover(namespace(Q), Contact::unbroken()).await, Ok(6));
 }
 
 /// The message counts the lost leases in words.

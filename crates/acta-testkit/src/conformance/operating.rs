@@ -1,7 +1,7 @@
 //! Operator actions: cancel, pause, restart, postpone, prune and list.
 
 use acta_core::interface::{
-    Action, Claimant, Failure, Hold, JobFilter, LaneFilter, Operation, Outcome, QueueFilter, Settlement, Wave,
+    Action, Claimant, Contact, Failure, Hold, JobFilter, LaneFilter, Operation, Outcome, QueueFilter, Settlement, Wave,
 };
 use acta_core::model::{CauseCode, FailureKind};
 use acta_core::{Definition, Job, Name, QueueSettings, Span, State, StoreExt as _};
@@ -42,7 +42,7 @@ pub async fn only_success_overrides_a_cancel_request(fixture: Fixture) {
     fixture.pass(2);
     let asked = fixture.act(Q, &id, CANCEL).await.unwrap();
     assert_eq!((asked.state, asked.cancel_requested), (State::Claimed, true));
-    fixture.store.recover(namespace(Q), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace(Q), Contact::unbroken()).await.unwrap();
     assert_eq!(fixture.state(&id).await, State::Cancelled);
     assert!(fixture.settle(Q, &job, Outcome::Succeeded(None)).await.unwrap_err().is_lease_lost());
 }
@@ -363,7 +363,7 @@ pub async fn every_final_state_is_pruned_after_its_retention(fixture: Fixture) {
     fixture.settle(Q, &claimed[1], Outcome::Failed(Failure::new(FailureKind::Business, "no"))).await.unwrap();
     fixture.act(Q, &jobs[2], CANCEL).await.unwrap();
     fixture.pass(1);
-    fixture.store.recover(namespace(Q), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace(Q), Contact::unbroken()).await.unwrap();
     let short = fixture.claim_one(Q, "r").await;
     assert_eq!(short.identity.id, jobs[4]);
     fixture.done(Q, &short).await;

@@ -1,6 +1,6 @@
 //! What a job passes on to its children and to its on-failure handler.
 
-use acta_core::interface::{Action, Claimant, Failure, JobBatch, Outcome, RecordKind, Spawn};
+use acta_core::interface::{Action, Claimant, Contact, Failure, JobBatch, Outcome, RecordKind, Spawn};
 use acta_core::model::failure_queue::{Notice, Withdrawal};
 use acta_core::model::{FailureKind, JobSpec};
 use acta_core::{Name, QueueConfig, Span};
@@ -63,10 +63,10 @@ pub async fn every_kind_of_final_failure_leaves_a_notice(fixture: Fixture) {
     fixture.add("q", vec![timed, job(), spec! { expires_at: Some(Fixture::at(5)), ..job() }]).await;
     fixture.claim("q", "r", 2).await;
     fixture.pass(3_600);
-    fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("q"), Contact::unbroken()).await.unwrap();
     let restarted = fixture.add_one("q", spec! { expires_at: Some(Fixture::at(3_605)), ..job() }).await;
     fixture.pass(10);
-    fixture.store.recover(namespace("q"), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("q"), Contact::unbroken()).await.unwrap();
     fixture.act("q", &restarted, Action::Restart).await.unwrap();
     fixture.pass(3_600);
     assert_eq!(fixture.store.prune(namespace("q"), 100).await.unwrap().0, 7);

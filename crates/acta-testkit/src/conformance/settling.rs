@@ -1,7 +1,8 @@
 //! Settling: outcomes, batches, retries, waits and history.
 
 use acta_core::interface::{
-    Action, Claim, ClaimOutcome, Claimant, Failure, JobUpdate, Outcome, QueueFilter, Restart, Settlement, Wave,
+    Action, Claim, ClaimOptions, ClaimOutcome, Claimant, Contact, Failure, JobUpdate, Outcome, QueueFilter, Restart,
+    Settlement, Wave,
 };
 use acta_core::model::{EventKind, FailureKind, Tally};
 use acta_core::{Backoff, Job, Name, Span, State, StoreExt as _};
@@ -249,27 +250,18 @@ pub async fn exchange_settles_and_claims_in_one_commit(fixture: Fixture) {
     let head = fixture.claim_one(Q, "r").await;
     let wave = Wave { namespace: namespace(Q), settlements: vec![by_fence(&head, Outcome::Succeeded(None))] };
     let claim = Claim { count: 5, ..Claim::one(namespace(Q), label("r")) };
-    let (results, claimed) =
-        fixture.store.exchange(Some(wave), claim, acta_core::interface::ClaimOptions::default()).await.unwrap();
+    let (results, claimed) = fixture.store.exchange(Some(wave), claim, ClaimOptions::default()).await.unwrap();
     assert_eq!(results[0].as_ref().map(|result| result.state), Ok(State::Succeeded));
     let ClaimOutcome::Claimed(claimed) = claimed.outcome else { panic!("{claimed:?}") };
     assert_eq!(ids(&claimed), jobs[1..]);
     let nowhere = || Claim { why: true, ..Claim::one(namespace("transactions/none"), label("r")) };
     let wave = Wave { namespace: namespace("transactions/none"), settlements: Vec::new() };
-    let (results, claimed) =
-        fixture.store.exchange(Some(wave), nowhere(), acta_core::interface::ClaimOptions::default()).await.unwrap();
+    let (results, claimed) = fixture.store.exchange(Some(wave), nowhere(), ClaimOptions::default()).await.unwrap();
     assert!(results.is_empty());
     assert_eq!(claimed, fixture.store.claim(nowhere()).await.unwrap(), "should match a claim on a missing queue");
     let other = Wave { namespace: namespace("queues/q"), settlements: Vec::new() };
     let claim = Claim::one(namespace(Q), label("r"));
-    assert!(
-        fixture
-            .store
-            .exchange(Some(other), claim, acta_core::interface::ClaimOptions::default())
-            .await
-            .unwrap_err()
-            .is_invalid()
-    );
+    assert!(fixture.store.exchange(Some(other), claim, ClaimOptions::default()).await.unwrap_err().is_invalid());
 }
 
 /// Completes `done` and claims up to `count` jobs in one exchange.
@@ -278,11 +270,7 @@ async fn settle_and_claim(fixture: &Fixture, path: &str, done: &[Job], count: us
     let claim = Claim { count, ..Claim::one(namespace(path), label("r")) };
     let (results, claimed) = fixture
         .store
-        .exchange(
-            Some(Wave { namespace: namespace(path), settlements }),
-            claim,
-            acta_core::interface::ClaimOptions::default(),
-        )
+        .exchange(Some(Wave { namespace: namespace(path), settlements }), claim, ClaimOptions::default())
         .await
         .unwrap();
     assert!(results.iter().all(Result::is_ok), "{results:?}");
@@ -302,7 +290,7 @@ pub async fn exchange_claims_promoted_jobs_in_order(fixture: Fixture) {
     let running = fixture.claim(path, "r", 10).await;
     assert_eq!(ids(&running), heads);
     fixture.pass(1);
-    fixture.store.recover(namespace(path), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace(path), Contact::unbroken()).await.unwrap();
 
     // With more claimable jobs than requested, the rest stay ready.
     let claimed = settle_and_claim(&fixture, path, &running[..2], 2).await;
@@ -432,6 +420,6 @@ pub async fn a_refused_exchange_draws_no_random_value(fixture: Fixture) {
     let (job, _) = (start(&fixture).await, start(&untouched).await);
     let wave = Wave { namespace: namespace(Q), settlements: vec![by_fence(&job, fail(FailureKind::System))] };
     let claim = Claim { names: Some(vec![name("Report")]), ..Claim::one(namespace(Q), label("r")) };
-    fixture.store.exchange(Some(wave), claim, acta_core::interface::ClaimOptions::default()).await.unwrap_err();
+    fixture.store.exchange(Some(wave), claim, ClaimOptions::default()).await.unwrap_err();
     assert_eq!(fixture.add_one(Q, new_job()).await, untouched.add_one(Q, new_job()).await);
 }

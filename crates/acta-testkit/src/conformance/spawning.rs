@@ -1,7 +1,7 @@
 //! Children, and the parents that wait for them.
 
 use acta_core::State::{Blocked, Cancelled, Claimed, Ready, Waiting};
-use acta_core::interface::{Action, JobUpdate, LinkQuery, Outcome, Relation, Restart, wait_for_children};
+use acta_core::interface::{Action, Contact, JobUpdate, LinkQuery, Outcome, Relation, Restart, wait_for_children};
 use acta_core::model::{CauseCode, LinkStatus, MAX_DEPTH, MAX_SPAWNED};
 use acta_core::{Definition, JobId, Name, StoreExt as _};
 
@@ -56,13 +56,13 @@ pub async fn a_parent_wakes_once_however_its_children_end(fixture: Fixture) {
     fixture.claim_for("rows", "dead", 10).await;
     fixture.act("rows", &children[3], Action::Cancel { force: false }).await.unwrap();
     fixture.pass(5);
-    fixture.store.recover(namespace("rows"), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("rows"), Contact::unbroken()).await.unwrap();
     assert_eq!(fixture.settled([&parent]).await, [Waiting]);
     let diagnosis = fixture.store.diagnose(parent.clone()).await.unwrap();
     assert_eq!((diagnosis.reason, &diagnosis.causes[0].blockers[..]), (CauseCode::WaitingForChildren, &children[2..3]));
 
     fixture.pass(5);
-    fixture.store.recover(namespace("rows"), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace("rows"), Contact::unbroken()).await.unwrap();
     let woken = fixture.claim_one("parents", "r").await;
     assert_eq!((woken.standing.fence, woken.standing.attempts), (2, 1));
     assert_eq!(

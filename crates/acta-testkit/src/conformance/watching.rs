@@ -1,6 +1,8 @@
 //! The worker registry and throughput statistics.
 
-use acta_core::interface::{Action, Claim, Claimant, Failure, Heartbeats, Outcome, Overview, QueueFilter};
+use acta_core::interface::{
+    Action, Claim, ClaimOptions, Claimant, Contact, Failure, Heartbeats, Outcome, Overview, QueueFilter,
+};
 use acta_core::model::{FailureKind, Flow, JobSpec, Minute, Presence, WorkerInfo, WorkerView};
 use acta_core::{Backoff, State};
 
@@ -144,7 +146,7 @@ pub async fn throughput_is_counted_per_minute(fixture: Fixture) {
     fixture.settle(T, &claimed[1], failure(FailureKind::System)).await.unwrap();
     fixture.settle(T, &claimed[2], failure(FailureKind::Business)).await.unwrap();
     // Aggregation during maintenance must not change the counts.
-    fixture.store.recover(namespace(T), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace(T), Contact::unbroken()).await.unwrap();
     let so_far = [(0, flow([4, 0, 0, 0, 0])), (1, flow([0, 3, 1, 1, 0]))];
     assert_eq!(minutes(&fixture, T).await, so_far, "retries are not counted as failures");
     // Count an expiry, a reclaim and a cancellation.
@@ -161,9 +163,9 @@ pub async fn throughput_is_counted_per_minute(fixture: Fixture) {
     fixture.act(T, &added[1], Action::Restart).await.unwrap();
     let again = fixture.claim_one(T, "r").await;
     fixture.done(T, &again).await;
-    fixture.store.recover(namespace(T), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace(T), Contact::unbroken()).await.unwrap();
     assert_eq!(minutes(&fixture, T).await[3..], [(5, flow([0, 1, 1, 0, 0]))], "idle minutes are omitted");
-    fixture.store.recover(namespace(T), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace(T), Contact::unbroken()).await.unwrap();
     assert_eq!(minutes(&fixture, T).await.len(), 4);
     let activity = fixture.activity(T, 60).await;
     assert_eq!((activity.at, activity.over(0, 60)), (Fixture::at(306), flow([4, 6, 2, 2, 1])));
@@ -187,9 +189,9 @@ pub async fn exchange_counts_settles_and_claims(fixture: Fixture) {
         .collect();
     let wave = acta_core::interface::Wave { namespace: namespace(Q), settlements };
     let claim = Claim { count: 10, ..Claim::one(namespace(Q), label("r")) };
-    fixture.store.exchange(Some(wave), claim, acta_core::interface::ClaimOptions::default()).await.unwrap();
+    fixture.store.exchange(Some(wave), claim, ClaimOptions::default()).await.unwrap();
     assert_eq!(minutes(&fixture, Q).await, [(0, flow([6, 4, 2, 0, 0]))]);
-    fixture.store.recover(namespace(Q), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(namespace(Q), Contact::unbroken()).await.unwrap();
     assert_eq!(minutes(&fixture, Q).await, [(0, flow([6, 4, 2, 0, 0]))]);
 }
 
@@ -198,7 +200,7 @@ pub async fn throughput_is_kept_for_a_day(fixture: Fixture) {
     for minute in [0, 1, 1_439] {
         fixture.pass(minute * 60 - fixture.clock_at());
         fixture.add(Q, vec![new_job()]).await;
-        fixture.store.recover(namespace(Q), acta_core::interface::Contact::unbroken()).await.unwrap();
+        fixture.store.recover(namespace(Q), Contact::unbroken()).await.unwrap();
     }
     let numbers = |minutes: Vec<(i64, Flow)>| minutes.into_iter().map(|(number, _)| number).collect::<Vec<_>>();
     fixture.store.prune(namespace(Q), 100).await.unwrap();

@@ -1,6 +1,6 @@
 //! The model's steps for dependencies and children.
 
-use acta_core::interface::{Action, Hold, LaneFilter, LinkQuery, Outcome, Relation, wait_for_children};
+use acta_core::interface::{Action, Contact, Hold, LaneFilter, LinkQuery, Outcome, Relation, wait_for_children};
 use acta_core::model::JobSpec;
 use acta_core::{JobId, State, Store, StoreExt as _};
 
@@ -79,7 +79,7 @@ pub(super) async fn finish(fixture: &Fixture) -> String {
                     .await
                     .unwrap();
             }
-            has_moved |= store.recover(namespace(path), acta_core::interface::Contact::unbroken()).await.unwrap() > 0;
+            has_moved |= store.recover(namespace(path), Contact::unbroken()).await.unwrap() > 0;
             for job in fixture.claim(path, "last", 100).await {
                 fixture.settle(path, &job, Outcome::Succeeded(None)).await.unwrap();
                 has_moved = true;

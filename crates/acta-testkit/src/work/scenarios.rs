@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use acta_core::interface::{
-    Action, Claim, ClaimOutcome, Claimant, EmptyReason, JobQuery, JobUpdate, LaneFilter, Outcome, QueueFilter,
-    Settlement, Wave,
+    Action, Claim, ClaimOptions, ClaimOutcome, Claimant, Contact, EmptyReason, JobQuery, JobUpdate, LaneFilter,
+    Outcome, QueueFilter, Settlement, Wave,
 };
 use acta_core::model::JobSpec;
 use acta_core::rules::waits::{Deadline, Excerpt, WaitCall, WaitQuestion};
@@ -51,11 +51,7 @@ pub async fn held_back_jobs_are_parked_and_unparked_in_rounds(rig: &mut Rig, siz
     assert_eq!(ids(&held), [early, backlog[0].clone()]);
 
     let exchange = async |fixture: &Fixture| {
-        fixture
-            .store
-            .exchange(Some(successes(&held[..1])), asking_why(), acta_core::interface::ClaimOptions::default())
-            .await
-            .unwrap()
+        fixture.store.exchange(Some(successes(&held[..1])), asking_why(), ClaimOptions::default()).await.unwrap()
     };
     let (settled, answer) = rig.measure("an exchange", exchange).await;
     let ClaimOutcome::Nothing(Some(empty)) = answer.outcome else {
@@ -68,12 +64,8 @@ pub async fn held_back_jobs_are_parked_and_unparked_in_rounds(rig: &mut Rig, siz
     assert_eq!(ids(&behind), late[..1]);
 
     rig.measure("removing the limit", async |fixture| fixture.configure("q", "{}").await).await;
-    let (_, answer) = rig
-        .fixture
-        .store
-        .exchange(Some(successes(&[])), asking_why(), acta_core::interface::ClaimOptions::default())
-        .await
-        .unwrap();
+    let (_, answer) =
+        rig.fixture.store.exchange(Some(successes(&[])), asking_why(), ClaimOptions::default()).await.unwrap();
     assert!(matches!(answer.outcome, ClaimOutcome::Nothing(_)), "running jobs wait for no more rounds: {answer:?}");
     let first = rig.measure("the next claim", async |fixture| fixture.claim("q", "r", 2).await).await;
     assert_eq!(ids(&first), backlog[1..3]);
@@ -129,7 +121,7 @@ pub async fn nothing_reads_the_history_or_the_backlog(rig: &mut Rig, size: usize
     fixture.add("q", vec![named("other", new_job()); size]).await;
     fixture.add("q", vec![named("other", spec! { run_at: Some(Fixture::at(400 * 86_400)), ..new_job() }); size]).await;
     let by_name = || Claim { names: Some(vec![Name::trusted("own")]), count: 10, ..Claim::one(queue(), label("r")) };
-    fixture.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
+    fixture.store.recover(queue(), Contact::unbroken()).await.unwrap();
     rig.tidy().await;
 
     rig.measure("an enqueue", async |fixture| fixture.add("q", vec![named("own", new_job()); 10]).await).await;
@@ -142,7 +134,7 @@ pub async fn nothing_reads_the_history_or_the_backlog(rig: &mut Rig, size: usize
     rig.measure("removing it", async |fixture| fixture.configure("q", "{}").await).await;
     rig.measure("idle maintenance", async |fixture| {
         assert_eq!(fixture.store.due_queues(None).await.unwrap(), []);
-        fixture.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
+        fixture.store.recover(queue(), Contact::unbroken()).await.unwrap();
     })
     .await;
     rig.measure("an overview", async |fixture| {

@@ -3,7 +3,6 @@
 //! Equal values in one scope get equal envelopes, so the ledger still recognises duplicates and repeats by their digests.
 
 use acta_core::Json;
-use acta_core::value::hex;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -37,7 +36,7 @@ impl Key {
         let (cipher, rest) = derived.split_at(KEY_BYTES);
         let (nonces, id) = rest.split_at(KEY_BYTES);
         Some(Self {
-            header: format!("1.{}", hex(id)),
+            header: format!("1.{}", hex::encode(id)),
             cipher: LessSafeKey::new(UnboundKey::new(&AES_256_GCM, cipher).ok()?),
             nonces: hmac::Key::new(hmac::HMAC_SHA256, nonces),
         })

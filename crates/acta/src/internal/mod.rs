@@ -39,5 +39,5 @@ use acta_core::{Error, Result};
 pub fn random_hex<const N: usize>() -> Result<String> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|error| Error::misconfigured("the random generator", error.to_string()))?;
-    Ok(acta_core::value::hex(&bytes))
+    Ok(hex::encode(bytes))
 }

@@ -1,11 +1,8 @@
 //! Finds the processes of a job that have left its process group, as a browser does. This needs Linux's `/proc`.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 
-/// The variable that marks a job's processes, so that they are found after their parent has ended.
-pub(super) const MARK: &str = "ACTA_PROCESS_MARK";
-
-#[cfg_attr(not(target_os = "linux"), expect(dead_code))]
 pub(super) struct Process {
     pub(super) id: i32,
     parent: i32,
@@ -15,32 +12,35 @@ pub(super) struct Process {
     pub(super) started: u64,
 }
 
+impl Process {
+    fn of(process: &procfs::process::Process) -> Option<Self> {
+        let stat = process.stat().ok()?;
+        let has_ended = matches!(stat.state, 'Z' | 'X');
+        Some(Self { id: stat.pid, parent: stat.ppid, group: stat.pgrp, has_ended, started: stat.starttime })
+    }
+}
+
 pub(super) fn all() -> impl Iterator<Item = Process> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| read(entry.file_name().to_str()?.parse().ok()?))
+    procfs::process::all_processes().into_iter().flatten().filter_map(|process| Process::of(&process.ok()?))
 }
 
 pub(super) fn read(id: i32) -> Option<Process> {
-    let stat = std::fs::read(format!("/proc/{id}/stat")).ok()?;
-    let stat = String::from_utf8_lossy(&stat);
-    // The name, which may contain anything, is followed by the state.
-    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-    let has_ended = matches!(fields.next()?, "Z" | "X");
-    let (parent, group) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-    Some(Process { id, parent, group, has_ended, started: fields.nth(16)?.parse().ok()? })
+    Process::of(&procfs::process::Process::new(id).ok()?)
 }
 
+/// Whether the process has this variable, given as `NAME=VALUE`.
 pub(super) fn has_variable(id: i32, variable: &str) -> bool {
-    let environment = std::fs::read(format!("/proc/{id}/environ")).unwrap_or_default();
-    environment.split(|byte| *byte == 0).any(|entry| entry == variable.as_bytes())
+    let Some((name, value)) = variable.split_once('=') else { return false };
+    let environment = procfs::process::Process::new(id).and_then(|process| process.environ()).unwrap_or_default();
+    environment.get(OsStr::new(name)).is_some_and(|found| found == value)
 }
 
-/// Adds the groups of the processes that have this mark, or that descend from a member of one of the `groups`.
-pub(super) fn add_groups(groups: &mut BTreeSet<i32>, mark: &str) {
+/// Adds the groups of the processes that have this variable, or that descend from a member of one of the `groups`.
+pub(super) fn add_groups(groups: &mut BTreeSet<i32>, variable: &str) {
     let mut processes: Vec<_> = all().collect();
-    let (own, variable) = (rustix::process::getpgrp().as_raw_nonzero().get(), format!("{MARK}={mark}"));
+    let own = rustix::process::getpgrp().as_raw_nonzero().get();
     processes.retain(|process| process.group > 1 && process.group != own);
-    groups.extend(processes.iter().filter(|process| has_variable(process.id, &variable)).map(|process| process.group));
+    groups.extend(processes.iter().filter(|process| has_variable(process.id, variable)).map(|process| process.group));
     loop {
         let members: BTreeSet<_> =
             processes.extract_if(.., |process| groups.contains(&process.group)).map(|process| process.id).collect();

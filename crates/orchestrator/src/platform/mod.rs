@@ -1,6 +1,6 @@
 //! What differs between operating systems: paths, signals and groups of processes.
 
-#[cfg(unix)]
+#[cfg(target_os = "linux")]
 mod descendants;
 #[cfg_attr(not(target_os = "linux"), path = "no_programs.rs")]
 pub(crate) mod programs;

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
+use procfs::Current as _;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::sleep;
 
@@ -98,8 +99,7 @@ impl Programs {
 
 /// A past moment as the kernel records the start of a process: in hundredths of a second since the boot, rounded down.
 fn ticks_at(moment: Instant) -> Option<u64> {
-    let uptime = std::fs::read_to_string("/proc/uptime").ok()?;
-    let now = Duration::try_from_secs_f64(uptime.split(' ').next()?.parse().ok()?).ok()?;
+    let now = procfs::Uptime::current().ok()?.uptime_duration();
     u64::try_from(now.saturating_sub(moment.elapsed()).as_millis() / 10).ok()
 }
 
@@ -108,9 +108,7 @@ fn is_running((id, started): Identity) -> bool {
 }
 
 fn children(parent: i32) -> impl Iterator<Item = Process> {
-    let threads = std::fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
-    let lists: Vec<_> =
-        threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok()).collect();
-    let ids: Vec<_> = lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|id| id.parse().ok()).collect();
-    ids.into_iter().filter_map(descendants::read)
+    let threads = procfs::process::Process::new(parent).and_then(|parent| parent.tasks()).into_iter().flatten();
+    let ids: Vec<_> = threads.filter_map(|thread| thread.ok()?.children().ok()).flatten().collect();
+    ids.into_iter().filter_map(|id| descendants::read(id.cast_signed()))
 }

@@ -14,7 +14,9 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::INTERRUPTED;
-use super::descendants::{MARK, add_groups};
+
+/// The variable that marks a job's processes, so that they are found after their parent has ended.
+const MARK: &str = "ACTA_PROCESS_MARK";
 
 /// The environment variables that a job's process inherits.
 pub(crate) const INHERITED_VARIABLES: &[&str] = &["PATH", "HOME", "USER", "LANG", "LC_ALL", "TZ", "TMPDIR", "SHELL"];
@@ -169,7 +171,8 @@ impl Group {
     }
 
     fn signal(&mut self, signal: Signal) {
-        add_groups(&mut self.groups, &self.mark);
+        #[cfg(target_os = "linux")]
+        super::descendants::add_groups(&mut self.groups, &format!("{MARK}={}", self.mark));
         // A group that is gone is forgotten, because its id may be used again.
         self.groups.retain(|id| Pid::from_raw(*id).is_some_and(|id| kill_process_group(id, signal).is_ok()));
     }

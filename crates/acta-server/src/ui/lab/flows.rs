@@ -1,6 +1,6 @@
 //! The moves that build and retry workflows.
 
-use acta_core::interface::{Claimant, JobBatch, Spawn, wait_for_children};
+use acta_core::interface::{Claimant, Contact, JobBatch, Spawn, wait_for_children};
 use acta_core::model::JobSpec;
 use acta_core::{Error, Json, Label, Name, Result, State};
 
@@ -69,7 +69,7 @@ impl Sandbox {
             return Ok(());
         }
         let before = self.jobs.clone();
-        self.store().recover(self.queue.clone(), acta_core::interface::Contact::unbroken()).await?;
+        self.store().recover(self.queue.clone(), Contact::unbroken()).await?;
         self.refresh().await?;
         for (before, after) in before.iter().zip(self.jobs.clone()) {
             let name = name_of(&after);

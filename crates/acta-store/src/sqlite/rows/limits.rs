@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use acta_core::interface::MAX_PARKED;
-use acta_core::model::Throttle;
-use acta_core::model::has_partitions;
+use acta_core::model::{Throttle, has_partitions};
 use acta_core::rules::Rows;
 use acta_core::rules::turns::TURN_PREFIX;
 use acta_core::{JobId, Namespace, QueueConfig, Result};

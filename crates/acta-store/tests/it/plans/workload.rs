@@ -3,8 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use acta_core::interface::{
-    Action, Amendment, Amendments, Claim, ClaimOutcome, Claimant, Failure, Heartbeats, Hold, JobBatch, JobUpdate,
-    LinkQuery, Operation, Outcome, Relation, Report, RequestKey, Restart, Settlement, Spawn, Wave, wait_for_children,
+    Action, Amendment, Amendments, Claim, ClaimOptions, ClaimOutcome, Claimant, Contact, Failure, Heartbeats, Hold,
+    JobBatch, JobUpdate, LinkQuery, Operation, Outcome, Relation, Report, RequestKey, Restart, Settlement, Spawn, Wave,
+    wait_for_children,
 };
 use acta_core::model::{Dedup, FailureKind, JobSpec};
 use acta_core::{
@@ -148,7 +149,7 @@ impl Stage {
         self.add(jobs(2_000, |number| spec! { run_at: Some(self.later(86_400 * 365)), ..named(number) })).await;
         self.claim(1_000).await;
         self.add(jobs(3_000, plain)).await;
-        self.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
+        self.store.recover(queue(), Contact::unbroken()).await.unwrap();
         sql(&self.url(), FOREIGN).unwrap();
     }
 
@@ -240,11 +241,7 @@ impl Stage {
         self.settle(&special, |number| self.outcome(number)).await;
         record_plans("settle, of all kinds");
         let wave = Self::wave(&exchanged, |_| Outcome::Succeeded(None));
-        let (_, answer) = self
-            .store
-            .exchange(Some(wave), Self::asks(100), acta_core::interface::ClaimOptions::default())
-            .await
-            .unwrap();
+        let (_, answer) = self.store.exchange(Some(wave), Self::asks(100), ClaimOptions::default()).await.unwrap();
         record_plans("exchange");
         let ClaimOutcome::Claimed(claimed) = answer.outcome else { panic!("{answer:?}") };
         let beats = claimed.iter().map(|job| (job.identity.id.clone(), Claimant::fence(job.standing.fence))).collect();
@@ -258,7 +255,7 @@ impl Stage {
             .exchange(
                 Some(Self::wave(&[], |_| Outcome::Release)),
                 Self::asks(100),
-                acta_core::interface::ClaimOptions::new(Some("key".into()), false),
+                ClaimOptions::new(Some("key".into()), false),
             )
             .await
             .unwrap();
@@ -274,7 +271,7 @@ impl Stage {
         self.store.claim(Claim { why: true, ..Self::asks(1) }).await.unwrap();
         record_plans("claim under a limit, and the reason for an empty one");
         self.clock.advance_ms(700_000);
-        self.store.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
+        self.store.recover(queue(), Contact::unbroken()).await.unwrap();
         record_plans("recover and tend: schedules, leases, expiries, waits");
         self.clock.advance_ms(31 * 86_400_000);
         self.store.prune(queue(), 100).await.unwrap();
@@ -347,7 +344,7 @@ impl Stage {
                 store.amend(Amendments::new(flows.clone(), resume)).await.unwrap().remove(0).unwrap();
             }
             store.notified_queues().await.unwrap();
-            store.recover(flows.clone(), acta_core::interface::Contact::unbroken()).await.unwrap();
+            store.recover(flows.clone(), Contact::unbroken()).await.unwrap();
         }
         self.clock.advance_ms(100 * 86_400_000);
         assert!(store.prune(flows, 100).await.unwrap().0 > 0);

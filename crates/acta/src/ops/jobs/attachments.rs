@@ -2,7 +2,7 @@
 
 use acta_core::interface::{Claimant, FileStep, FileWrite, RecordKind};
 use acta_core::model::request_retention;
-use acta_core::value::{hex, sha256};
+use acta_core::value::sha256;
 use acta_core::{Attachment, AttachmentId, Error, FileName, JobId, Result};
 use sha2::{Digest, Sha256};
 
@@ -108,7 +108,7 @@ impl Upload {
 
     /// Completes the file, unless its SHA-256 digest differs from the `expected` one, in hexadecimal.
     pub async fn finish(mut self, expected: Option<&str>) -> Result<Attachment> {
-        let digest = hex(&self.digest.clone().finalize());
+        let digest = hex::encode(self.digest.clone().finalize());
         if let Some(expected) = expected.filter(|expected| !expected.eq_ignore_ascii_case(&digest)) {
             let why = format!("is not the digest of the {} bytes that arrived; send the file again", self.size);
             self.discard().await;
@@ -192,7 +192,7 @@ impl Download {
         }
         let bytes = self.ledger.store().file_chunk(Some(self.job.clone()), id.clone(), self.next).await?;
         self.digest.update(&bytes);
-        if self.next + 1 == self.attachment.chunks() && hex(&self.digest.clone().finalize()) != *sha256 {
+        if self.next + 1 == self.attachment.chunks() && hex::encode(self.digest.clone().finalize()) != *sha256 {
             let why = "does not match its digest; restore the ledger from a backup, or add the job again".into();
             return Err(Error::Unreadable { place: format!("the file {name} of {}", self.job), why });
         }

@@ -1,7 +1,6 @@
 //! The server's side of uploads. It checks the claim and the digest that a client gives.
 
 use acta_core::interface::{Claimant, FileStep};
-use acta_core::value::hex;
 use acta_core::{Attachment, AttachmentId, Error, JobId, Namespace, Result};
 use sha2::{Digest, Sha256};
 
@@ -73,7 +72,7 @@ impl CallerOps<'_> {
                 Err(error) => return Err(error),
             }
         }
-        if hex(&digest.finalize()) == sha256 {
+        if hex::encode(digest.finalize()) == sha256 {
             return Ok(());
         }
         Err(Error::invalid(

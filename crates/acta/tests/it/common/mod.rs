@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use acta::internal::Observed;
 use acta::{Clock, Job, JobId, Ledger, State, Timestamp, Worker};
-use acta_core::Store;
 use acta_core::snapshot::MemoryStore;
-use acta_core::{Item, ManualClock, Seeded};
+use acta_core::{Item, ManualClock, Seeded, Store};
 use acta_store::SqliteStore;
 use acta_store::sqlite::{Options, Synchronous};
 use serde::{Deserialize, Serialize};

@@ -5,8 +5,7 @@ use std::time::Duration;
 use acta::testing::TestLedger;
 use acta::{Context, JobError, JobId, Ledger, State, Worker};
 use acta_core::StoreExt as _;
-use acta_core::interface::Action;
-use acta_core::interface::LifeParts;
+use acta_core::interface::{Action, LifeParts};
 use acta_core::model::EndReason;
 use sqlx::{Connection as _, PgConnection, SqliteConnection};
 

@@ -79,15 +79,21 @@ impl Email {
     }
 }
 
+#[async_trait::async_trait]
 impl Channel for Email {
     /// Even a permanent refusal is retried, because a corrected password or relay rule ends it.
-    fn send(&self, delivery: &Delivery, _: i64) -> Result<(), Failure> {
+    async fn send(&self, delivery: &Delivery, _: i64) -> Result<(), Failure> {
         let message =
             self.message(delivery).map_err(|error| failure(FailureKind::Business, "message", error.to_string()))?;
         let addressed = |failure: Failure| Failure {
             message: format!("mail to {}: {}", self.to.email, failure.message),
             ..failure
         };
-        self.server.send(&message).map_err(addressed)
+        // A mail server may take minutes, and must not delay the end of this process.
+        let server = Arc::clone(&self.server);
+        let sent = async { anyhow::Ok(crate::detached::run(move || server.send(&message))?.await?) };
+        sent.await
+            .unwrap_or_else(|error| Err(failure(FailureKind::System, "panic", error.to_string())))
+            .map_err(addressed)
     }
 }

@@ -9,6 +9,7 @@ use acta::internal::sessions::{OWN_GROUPS, Person, SessionPolicy, TOO_MANY_GROUP
 use acta_core::Span;
 use acta_server::sign_in::{Attempt, IdentityProvider, RETURN_PATH, SignIn};
 use anyhow::{Context as _, Result, ensure};
+use axum::http::Uri;
 use openidconnect::core::{
     CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreGenderClaim, CoreJweContentEncryptionAlgorithm,
     CoreJwsSigningAlgorithm, CoreProviderMetadata,
@@ -20,13 +21,13 @@ use openidconnect::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use ureq::http::Uri;
 
 use super::recipient::variable;
 use crate::exit::{CliError, Exit};
 use crate::settings::{SignInSettings, with_home};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_ANSWER_BYTES: usize = 10 << 20;
 const SESSION_LENGTH: Span = Span::of(Duration::from_hours(8));
 
 type Client =
@@ -98,14 +99,18 @@ impl SyncHttpClient for Provider {
     type Error = std::io::Error;
 
     fn call(&self, request: HttpRequest) -> std::io::Result<HttpResponse> {
-        let send = || {
+        let send = async {
             ensure!(is_private(request.uri()), "{} does not use https", request.uri());
-            let agent = crate::http::agent(request.uri(), self.ca_file.as_deref(), TIMEOUT)?;
-            let response = if request.body().is_empty() { agent.run(request.map(drop)) } else { agent.run(request) };
-            let (head, mut body) = response?.into_parts();
-            Ok(HttpResponse::from_parts(head, body.read_to_vec()?))
+            let client = crate::http::client(request.uri(), self.ca_file.as_deref())?;
+            let response = client.execute(request.try_into()?).await?;
+            let mut answer = HttpResponse::default();
+            (*answer.status_mut(), *answer.headers_mut()) = (response.status(), response.headers().clone());
+            *answer.body_mut() = crate::http::body(response, MAX_ANSWER_BYTES).await?;
+            Ok(answer)
         };
-        send().map_err(std::io::Error::other)
+        // The server calls its provider on a thread that may block.
+        let answer = tokio::runtime::Handle::current().block_on(async { tokio::time::timeout(TIMEOUT, send).await });
+        answer?.map_err(std::io::Error::other)
     }
 }
 

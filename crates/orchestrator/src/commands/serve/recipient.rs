@@ -30,9 +30,10 @@ const SLOT_PAUSE_MS: i64 = 2_000;
 
 pub(super) type Key = Hmac<Sha256>;
 
+#[async_trait::async_trait]
 pub(super) trait Channel: Send + Sync {
-    /// Sends an event, and blocks until it is accepted. `seconds` is the current Unix time.
-    fn send(&self, delivery: &Delivery, seconds: i64) -> Result<(), Failure>;
+    /// Sends an event, and waits until it is accepted. `seconds` is the current Unix time.
+    async fn send(&self, delivery: &Delivery, seconds: i64) -> Result<(), Failure>;
 }
 
 pub(super) struct Recipient {
@@ -92,15 +93,9 @@ impl Recipient {
 
     pub(super) async fn deliver(self: Arc<Self>, context: Context) -> Outcome {
         let Ok(_slot) = self.slots.try_acquire() else { return Outcome::Snooze(context.now().plus_ms(SLOT_PAUSE_MS)) };
-        let (recipient, seconds) = (Arc::clone(&self), context.now().as_millis() / 1_000);
+        let seconds = context.now().as_millis() / 1_000;
         let sent = match serde_json::from_str(context.job().identity.payload.as_str()) {
-            Ok(delivery) if self.is_sealed(&delivery) => {
-                // A mail server may take minutes, and must not delay the end of this process.
-                let sent = async {
-                    anyhow::Ok(crate::detached::run(move || recipient.channel.send(&delivery, seconds))?.await?)
-                };
-                sent.await.unwrap_or_else(|error| Err(failure(FailureKind::System, "panic", error.to_string())))
-            }
+            Ok(delivery) if self.is_sealed(&delivery) => self.channel.send(&delivery, seconds).await,
             _ => {
                 let why = "no server with this recipient's secret wrote this event; if a webhook's secret was replaced, list the old one too";
                 Err(failure(FailureKind::Business, "unsealed", why.into()))

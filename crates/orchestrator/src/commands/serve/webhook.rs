@@ -4,12 +4,11 @@ use acta::internal::notifications::{Delivery, Subscription};
 use acta_core::Span;
 use acta_core::interface::Failure;
 use acta_core::model::FailureKind;
+use axum::http::{HeaderMap, HeaderName, Uri};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use hmac::{Hmac, KeyInit as _};
-use percent_encoding::percent_decode_str;
-use ureq::Agent;
-use ureq::http::{HeaderMap, HeaderName, Uri};
+use reqwest::Client;
 
 use super::recipient::{Channel, DELAY, Key, Recipient, TIMEOUT, failure, sign, variable};
 use crate::settings::{WebhookFormat, WebhookSettings, with_home};
@@ -25,7 +24,7 @@ pub(super) struct Webhook {
     is_chat: bool,
     /// The signing keys. There are several while the secret is being rotated.
     keys: Vec<Key>,
-    agent: Agent,
+    client: Client,
 }
 
 impl Webhook {
@@ -54,10 +53,10 @@ impl Webhook {
             delay: settings.delay.unwrap_or(DELAY),
         };
         let ca_file = settings.ca_file.as_deref().map(with_home);
-        let agent = crate::http::agent(&url, ca_file.as_deref(), TIMEOUT).map_err(|error| error.to_string())?;
+        let client = crate::http::client(&url, ca_file.as_deref()).map_err(|error| error.to_string())?;
         let is_chat_host = url.host().is_some_and(|host| CHAT_HOSTS.iter().any(|chat| host.eq_ignore_ascii_case(chat)));
         let is_chat = settings.format.map_or(is_chat_host, |format| format == WebhookFormat::Chat);
-        let webhook = Self { headers: headers(settings, &url)?, is_chat, url, keys: keys.clone(), agent };
+        let webhook = Self { headers: headers(settings)?, is_chat, url, keys: keys.clone(), client };
         Ok(Recipient::new(subscription, keys, Box::new(webhook)))
     }
 
@@ -67,21 +66,22 @@ impl Webhook {
     }
 }
 
+#[async_trait::async_trait]
 impl Channel for Webhook {
-    fn send(&self, Delivery { id, body, .. }: &Delivery, seconds: i64) -> Result<(), Failure> {
+    async fn send(&self, Delivery { id, body, .. }: &Delivery, seconds: i64) -> Result<(), Failure> {
         let body = match serde_json::from_str::<serde_json::Value>(body.as_str()) {
             Ok(event) if self.is_chat => serde_json::json!({ "text": event["text"] }).to_string(),
             _ => body.as_str().to_owned(),
         };
         let request = self
-            .agent
-            .post(&self.url)
+            .client
+            .post(self.url.to_string())
+            .timeout(TIMEOUT)
             .header("content-type", "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", seconds)
             .header("webhook-signature", self.signature(id, seconds, body.as_str()));
-        let request = self.headers.iter().fold(request, |request, (name, value)| request.header(name, value));
-        let failure = match request.send(body.as_str()) {
+        let failure = match request.headers(self.headers.clone()).body(body).send().await {
             Ok(response) if response.status().is_success() => return Ok(()),
             Ok(response) => {
                 let status = response.status();
@@ -104,22 +104,15 @@ impl Channel for Webhook {
                     )
                 }
             }
-            Err(error) => {
-                failure(FailureKind::System, "unreachable", error.to_string().replace(&self.url.to_string(), "the URL"))
-            }
+            Err(error) => failure(FailureKind::System, "unreachable", crate::http::describe(&error)),
         };
         Err(failure)
     }
 }
 
-/// The configured headers. Unless they include `Authorization`, the URL's user and password provide it.
-fn headers(settings: &WebhookSettings, url: &Uri) -> Result<HeaderMap, String> {
+/// The configured headers. An `Authorization` among them replaces the one from the URL's user and password.
+fn headers(settings: &WebhookSettings) -> Result<HeaderMap, String> {
     let mut given = Vec::new();
-    if let Some((credentials, _)) = url.authority().and_then(|authority| authority.as_str().rsplit_once('@')) {
-        let separator = if credentials.contains(':') { "" } else { ":" };
-        let decoded: Vec<u8> = percent_decode_str(&format!("{credentials}{separator}")).collect();
-        given.push(("authorization", format!("Basic {}", BASE64_STANDARD.encode(decoded))));
-    }
     given.extend(settings.headers.iter().map(|(name, value)| (name.as_str(), value.clone())));
     for (name, source) in &settings.headers_env {
         given.push((name, variable(source, "headers_env")?));

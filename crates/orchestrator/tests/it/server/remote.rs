@@ -236,6 +236,25 @@ fn a_token_acts_only_for_itself_and_its_revocation_stops_its_worker() {
 }
 
 #[test]
+fn the_proxy_of_the_environment_is_used_for_all_but_this_machine() {
+    let (office, runtime) = (Fixture::on("sqlite"), tokio::runtime::Runtime::new().unwrap());
+    // The server also answers requests that are addressed to a proxy.
+    let server = acta_server::Server::new(&acta::Ledger::over(office.store())).allow_anonymous(true);
+    let router: axum::Router = server.allow_host("acta.invalid").router();
+    let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+    let (open, closed) =
+        (format!("http://{}", listener.local_addr().unwrap()), format!("http://127.0.0.1:{}", free_port()));
+    runtime.spawn(async { axum::serve(listener, router).await });
+    for (url, proxy) in [("http://acta.invalid", &open), (open.as_str(), &closed)] {
+        let desktop = Desktop::anonymous(url);
+        let mut command = desktop.command("buildout add --queue work");
+        let added = ended(command.envs(["HTTP_PROXY", "http_proxy"].map(|name| (name, proxy))).output().unwrap());
+        assert_eq!(added.code, Some(0), "{url}: {added:?}");
+    }
+    assert_eq!(office.jobs().len(), 2);
+}
+
+#[test]
 fn behind_a_proxy_that_loses_answers_nothing_happens_twice() {
     let (office, runtime) = (Fixture::on("sqlite"), tokio::runtime::Runtime::new().unwrap());
     let (ledger, calls) = (acta::Ledger::over(office.store()), Arc::new(AtomicUsize::new(0)));

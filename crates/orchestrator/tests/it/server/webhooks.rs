@@ -55,7 +55,7 @@ fn configure(fixture: &Fixture, url: &str) {
 fn signature(fixture: &Fixture, Request { headers, body, .. }: &Request) -> String {
     let content =
         fixture.write("signed", &format!("{}.{}.{body}", headers["webhook-id"], headers["webhook-timestamp"]));
-    let key = acta_core::value::hex(&(0..32).collect::<Vec<_>>());
+    let key = hex::encode((0..32).collect::<Vec<u8>>());
     let script = format!("openssl dgst -sha256 -mac HMAC -macopt hexkey:{key} -binary \"$0\" | openssl base64");
     format!(
         "v1,{}",

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use acta_core::interface::{
-    Claim, ClaimOutcome, Claimant, Heartbeats, Hold, JobBatch, JobQuery, JobUpdate, Outcome, QueueFilter, Report,
-    Settlement, Wave,
+    Claim, ClaimOutcome, Claimant, Contact, Heartbeats, Hold, JobBatch, JobQuery, JobUpdate, Outcome, QueueFilter,
+    Report, Settlement, Wave,
 };
 use acta_core::model::JobSpec;
 use acta_core::{Format, Job, Json, Label, Namespace, Result, State, Store as _, StoreExt as _};
@@ -175,7 +175,7 @@ impl Stage {
             self.application.hold(hold).await.unwrap();
         }
         self.application.due_queues(None).await.unwrap();
-        self.application.recover(queue(), acta_core::interface::Contact::unbroken()).await.unwrap();
+        self.application.recover(queue(), Contact::unbroken()).await.unwrap();
         self.application.prune(queue(), 10).await.unwrap();
         self.application.search(JobQuery::new().limit(2)).await.unwrap();
         self.application.queues(QueueFilter::default()).await.unwrap();
