@@ -20,6 +20,8 @@ pub async fn check_copy_source(from: &dyn Store, now: Timestamp) -> Result<()> {
             found.extend(whole.add(part));
         })
         .await?;
+        // An unreadable log must show now, before the copy makes the source read-only.
+        from.logged_jobs(queue.namespace.clone()).await?;
         if held.is_some() {
             let to = Mark::Leaving { to: String::new() };
             Openness::Open.after(&to, &CopyPreconditions { held, is_used: true }, &queue.namespace)?;
