@@ -137,19 +137,24 @@ impl Address {
             #[cfg(feature = "sqlite")]
             Self::Sqlite(path) => crate::SqliteStore::pending(path),
             #[cfg(feature = "file")]
-            Self::File(_) => Ok(Pending::default()),
+            Self::File(root) => {
+                Ok(Pending { is_required: crate::FileStore::needs_migration(root), ..Pending::default() })
+            }
             #[cfg(feature = "postgres")]
             Self::Postgres(url) => Ok(unconnected(url)?.pending().await?.0),
         }
     }
 
-    /// Backs up a SQLite ledger that cannot be opened until it is migrated, and returns whether it was one. The backup
-    /// keeps the old schema, so the release that wrote the ledger can open it.
-    #[cfg(feature = "sqlite")]
+    /// Backs up a local ledger that cannot be opened until it is migrated, and returns whether it was one. The backup
+    /// keeps the old format, so the release that wrote the ledger can open it.
+    #[cfg(all(feature = "sqlite", feature = "file"))]
     pub async fn backup_if_unmigrated(&self, to: PathBuf) -> Result<bool> {
         match self {
-            Self::Sqlite(path) if path.exists() && !self.pending().await?.migrations.is_empty() => {
+            Self::Sqlite(path) if path.exists() && self.pending().await?.is_required => {
                 crate::SqliteStore::backup_aside(path.clone(), to).await.map(|()| true)
+            }
+            Self::File(root) if crate::FileStore::needs_migration(root) => {
+                crate::FileStore::backup_unmigrated(root.clone(), to).await.map(|()| true)
             }
             _ => Ok(false),
         }

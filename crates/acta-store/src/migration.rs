@@ -17,6 +17,8 @@ pub struct Pending {
     pub migrations: Vec<&'static Migration>,
     /// The migrations as one script, to be run in a single transaction.
     pub script: String,
+    /// Whether this release refuses to open the ledger until it is migrated. That may be so without any migration.
+    pub is_required: bool,
 }
 
 /// How a ledger is migrated. The progress is logged.

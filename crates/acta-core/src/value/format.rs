@@ -75,9 +75,16 @@ impl Format {
         if self.oldest <= Self::CURRENT { Ok(()) } else { Err(Error::not_admitted(place.to_string(), self.oldest)) }
     }
 
+    /// Whether the ledger admits only releases that can run beside this one.
+    #[doc(hidden)]
+    pub fn is_migrated(self) -> bool {
+        self.oldest >= Self::RELEASE.oldest
+    }
+
     /// Fails if the ledger still admits a release that cannot run beside this one.
+    #[doc(hidden)]
     pub fn check_migrated(self, place: impl fmt::Display) -> Result<()> {
-        if self.oldest >= Self::RELEASE.oldest {
+        if self.is_migrated() {
             return Ok(());
         }
         Err(Error::Unreadable {

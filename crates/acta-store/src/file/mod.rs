@@ -96,6 +96,17 @@ impl FileStore {
         Ok(Self { root, changes, sender })
     }
 
+    /// Whether the ledger in `root` must be migrated before it opens.
+    pub(crate) fn needs_migration(root: &Path) -> bool {
+        backend::recorded_format(root).is_some_and(|format| !format.is_migrated())
+    }
+
+    /// Copies the ledger in `root`, whatever its format.
+    #[cfg(feature = "sqlite")]
+    pub(crate) async fn backup_unmigrated(root: PathBuf, to: PathBuf) -> Result<()> {
+        Self::open_unmigrated(root, Options::default())?.backup(to).await
+    }
+
     /// The ledger's directory.
     pub fn root(&self) -> &Path {
         &self.root

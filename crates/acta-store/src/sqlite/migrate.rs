@@ -106,7 +106,8 @@ pub(super) fn pending_of(found: Found) -> Pending {
     if format != Some(after) {
         scripts.push(format!("UPDATE acta_ledger SET format = {}, oldest_format = {};\n", after.version, after.oldest));
     }
-    Pending { script: scripts.concat(), migrations }
+    let is_required = !migrations.is_empty() || format.is_some_and(|format| !format.is_migrated());
+    Pending { script: scripts.concat(), migrations, is_required }
 }
 
 fn newest() -> i64 {

@@ -17,7 +17,7 @@ pub(crate) async fn doctor(settings: &Settings, printer: &Printer) -> Result<Exi
         Ok(false) => absent(),
         Err(error) => vec![refused(&place, &error.into())],
         Ok(true) => match settings.open(printer).await {
-            Err(error) if settings.address().pending().await.is_ok_and(|pending| !pending.migrations.is_empty()) => {
+            Err(error) if settings.address().pending().await.is_ok_and(|pending| pending.is_required) => {
                 let fix = "back up the ledger, and run `orchestrator migrate`";
                 vec![Finding::new(&place, format!("can't be opened: {error:#}"), fix)]
             }

@@ -14,22 +14,28 @@ pub(crate) async fn migrate(settings: &Settings, printer: &Printer, args: &Migra
     if args.sql {
         match address.migration_script().await? {
             Some(script) => printer.script(&script)?,
+            None if address.pending().await?.is_required => {
+                printer.complain("a file ledger has no SQL; run `orchestrator migrate` without --sql");
+            }
             None => printer.complain(&format!("{address} is current: there is nothing to run")),
         }
         return Ok(Exit::Done);
     }
-    let (status, migrations) = if args.dry_run {
-        ("would be applied", address.pending().await?.migrations)
+    let (status, migrations, is_refused) = if args.dry_run {
+        let pending = address.pending().await?;
+        ("would be applied", pending.migrations, pending.is_required)
     } else {
-        ("applied", address.migrate_with(&MigrateOptions::default().force(args.force)).await?)
+        ("applied", address.migrate_with(&MigrateOptions::default().force(args.force)).await?, false)
     };
     for migration in &migrations {
         printer.line(&format!("{status}: {} {}", migration.version, migration.name))?;
     }
-    if migrations.is_empty() {
+    if migrations.is_empty() && is_refused {
+        printer.line(&format!("format {} would be recorded", Format::CURRENT))?;
+    } else if migrations.is_empty() {
         printer.line(&format!("{address} is current"))?;
     }
-    if address.exists().await? && (migrations.is_empty() || !args.dry_run) {
+    if address.exists().await? && !is_refused {
         finish(settings, printer, args).await?;
     }
     Ok(Exit::Done)

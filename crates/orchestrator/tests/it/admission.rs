@@ -182,6 +182,9 @@ fn a_ledger_that_admits_the_release_before_last_is_refused_until_it_is_migrated(
         set_format(&fixture, 19, 16);
         let refused = fixture.run(&["buildout", "add", "--queue", "q"]);
         assert!(refused.code != Some(0) && refused.err.contains("orchestrator migrate"), "{refused:?}");
+        assert!(fixture.run(&["doctor"]).out.contains("fix: back up the ledger, and run `orchestrator migrate`"));
+        assert!(fixture.ok("migrate --dry-run").contains("would be recorded"));
+        fixture.ok("backup saved");
         fixture.ok("migrate");
         assert_eq!(block_on(fixture.store().format()), Ok(Format::RELEASE));
         assert_eq!(fixture.jobs().len(), 1);

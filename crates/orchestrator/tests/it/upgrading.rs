@@ -75,16 +75,16 @@ fn released_ledgers_open_unchanged_and_their_jobs_finish() {
 
 #[test]
 fn a_released_ledger_is_backed_up_before_its_migration() {
-    // The last release has today's SQLite schema.
-    for release in &RELEASES[..5] {
-        let fixture = ledger_of(release, "sqlite");
+    // A ledger of the last release opens without a migration.
+    for (release, provider) in RELEASES[..5].iter().flat_map(|release| [(release, "sqlite"), (release, "file")]) {
+        let fixture = ledger_of(release, provider);
         assert!(fixture.run(&["doctor"]).out.contains("fix: back up the ledger, and run `orchestrator migrate`"));
         let pending = fixture.ok("migrate --dry-run");
         fixture.ok("backup saved");
         assert_eq!(fixture.ok("migrate --dry-run"), pending);
         assert_eq!(fixture.ok("migrate --dry-run --root saved"), pending, "the old release can open the backup");
         fixture.ok("migrate --root saved");
-        let expected = std::fs::read_to_string(repository(&format!("{release}/sqlite.expected.jsonl"))).unwrap();
+        let expected = std::fs::read_to_string(repository(&format!("{release}/{provider}.expected.jsonl"))).unwrap();
         assert_eq!(fixture.ok("jobs list --json --root saved"), expected);
     }
 }
@@ -414,7 +414,7 @@ fn migrating_a_local_ledger_warns_of_the_live_workers_of_0_1() {
 fn a_migrated_file_ledger_has_a_write_mode_that_0_1_cannot_read() {
     let fixture = ledger_of(RELEASES[1], "file");
     let mode = || serde_json::from_str::<Value>(&fixture.read("root/.ledger.json")).unwrap()["openness"].take();
-    fixture.put("q", "1");
+    assert!(fixture.run(&["buildout", "add", "--queue", "q"]).err.contains("run `orchestrator migrate`"));
     assert_eq!(mode(), Value::Null, "until `migrate`, a rollback is possible");
     fixture.ok("migrate");
     fixture.ok("copy --from file:root --to sqlite:copy.db");

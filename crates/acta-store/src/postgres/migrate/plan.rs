@@ -182,7 +182,7 @@ impl Plan {
 
     pub(in crate::postgres) fn pending(&self) -> Pending {
         let script = if self.is_empty() { String::new() } else { self.at_once() };
-        Pending { migrations: self.migrations.clone(), script }
+        Pending { migrations: self.migrations.clone(), script, is_required: !self.migrations.is_empty() }
     }
 
     /// A script for `psql` with the same transactions and locks as a migration, but without retries.
