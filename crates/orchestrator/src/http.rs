@@ -42,7 +42,9 @@ pub(crate) fn client(url: &Uri, ca_file: Option<&Path>) -> Result<Client> {
         .connect_timeout(CONNECT_TIMEOUT)
         .pool_idle_timeout(IDLE_TIMEOUT)
         .user_agent(concat!("acta/", env!("CARGO_PKG_VERSION")));
-    Ok(if is_local(url) { builder.no_proxy() } else { builder }.build()?)
+    // reqwest applies `*` only to names, and would send the token for an IP address to the proxy.
+    let excludes_all = ["NO_PROXY", "no_proxy"].map(std::env::var).iter().flatten().any(|hosts| hosts == "*");
+    Ok(if is_local(url) || excludes_all { builder.no_proxy() } else { builder }.build()?)
 }
 
 /// Reads a response of up to `limit` bytes.

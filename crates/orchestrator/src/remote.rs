@@ -208,6 +208,7 @@ impl Connection {
             503 if detail.is_some() => Undelivered::NotSent(why),
             408 | 500.. => Undelivered::Unanswered(why),
             300..=399 => misconfigured("redirects are not followed, so correct the URL"),
+            407 => misconfigured("put the user and password for the proxy into its URL"),
             413 => misconfigured("let the proxy accept requests of 32 MiB"),
             _ => misconfigured("check the URL, and that the server runs this release or a later one"),
         }

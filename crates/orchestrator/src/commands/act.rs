@@ -108,7 +108,7 @@ async fn apply(
     }
     if (by_filter || action == Amendment::Erase.into())
         && !args.yes
-        && !confirm::ask(printer, &consequence, "pass --yes to confirm, or --dry-run to list the jobs")?
+        && !confirm::ask(printer, &consequence, "pass --yes to confirm, or --dry-run to list the jobs").await?
     {
         return Ok(Exit::Done);
     }

@@ -41,7 +41,7 @@ pub(super) async fn imports(settings: &Settings, printer: &Printer, command: Imp
         ImportsCommand::Cancel { id, yes, why } => {
             let Import { file, counts, .. } = ledger.imports().get(&id).await?;
             let consequence = format!("{} of {file} will be cancelled", counts.remaining.of("remaining item"));
-            if !yes && !confirm::ask(printer, &consequence, confirm::PASS_YES)? {
+            if !yes && !confirm::ask(printer, &consequence, confirm::PASS_YES).await? {
                 return Ok(Exit::Done);
             }
             let outcome = why.on(&ledger)?.imports().cancel(&id).await?;

@@ -228,7 +228,7 @@ async fn release(
             printer.complain(&format!("{count} would be {what}; nothing was changed"));
             return Ok(Exit::Done);
         }
-        if !confirm::ask(printer, &format!("{count} would be {what}"), confirm::PASS_YES)? {
+        if !confirm::ask(printer, &format!("{count} would be {what}"), confirm::PASS_YES).await? {
             return Ok(Exit::Done);
         }
     }

@@ -33,7 +33,7 @@ async fn delete(settings: &Settings, printer: &Printer, target: &QueueWhyArgs, f
         let handlers = if summary.settings.on_failure.is_empty() { "" } else { ", and its on-failure queue" };
         let consequence = format!("{} will be deleted with its {}{handlers}", summary.path, summary.contents());
         let is_allowed = force || summary.count(|state| !state.is_final()) == 0;
-        if is_allowed && !confirm::ask(printer, &consequence, confirm::PASS_YES)? {
+        if is_allowed && !confirm::ask(printer, &consequence, confirm::PASS_YES).await? {
             return Ok(Exit::Done);
         }
     }
@@ -111,7 +111,7 @@ async fn set(settings: &Settings, printer: &Printer, args: QueueSetArgs, must_be
     if args.apply_retention && !args.yes && confirm::has_terminal() {
         let contents = super::summary(&queue).await?.contents();
         let consequence = format!("Of its {contents}, the finished ones that are past the retention will be deleted");
-        if !confirm::ask(printer, &consequence, confirm::PASS_YES)? {
+        if !confirm::ask(printer, &consequence, confirm::PASS_YES).await? {
             return Ok(Exit::Done);
         }
     }
