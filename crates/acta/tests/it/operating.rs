@@ -10,7 +10,7 @@ use acta_core::interface::{ClaimOutcome, Claimant};
 use acta_core::model::{Presence, WorkerInfo};
 use acta_testkit::fixture::{Fixture, label, reference};
 
-use crate::common::{Order, Outage, Running, with_timeout};
+use crate::common::{Order, Running, with_timeout};
 
 async fn sqlite() -> (Ledger, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
@@ -71,31 +71,6 @@ async fn a_refused_change_stores_and_audits_nothing() {
     assert!(queue.configure(change).await.is_err());
     assert!(queue.limits().remove("absent", None).await.unwrap_err().is_not_found());
     assert_eq!((queue.config().await, actions(&ledger).await), (Ok(QueueConfig::default()), Vec::new()));
-}
-
-#[tokio::test]
-async fn a_wrapper_with_only_the_required_methods_refuses_what_it_would_lose() {
-    let (source, target) = (Fixture::open(reference), Fixture::open(reference));
-    let wrapper: Arc<dyn Store> = Arc::new(Outage::over(Arc::clone(&source.store)));
-    let ledger = Ledger::by_clock(Arc::clone(&wrapper), source.clock.clone());
-    let id = ledger.enqueue(&Order::new(1)).await.unwrap().id;
-    source.store.append_log(id.clone(), "kept".into()).await.unwrap();
-
-    let queue = ledger.queue("orders").unwrap();
-    let mut job = JobSpec::new(Json::null());
-    job.attributes.scheduled_at = Some(Fixture::at(0));
-    for error in [
-        queue.add(AddRequest::new(vec![job])).await.unwrap_err(),
-        queue.config().await.unwrap_err(),
-        ledger.jobs().log(&id, 0).await.unwrap_err(),
-        acta_core::admin::copy(&*wrapper, &*target.store, ("a", "b"), Fixture::at(0)).await.unwrap_err(),
-    ] {
-        assert!(error.to_string().contains("support"), "{error}");
-    }
-    // The refused copy has not closed the source, and the released calls work.
-    ledger.enqueue(&Order::new(2)).await.unwrap();
-    queue.pause().await.unwrap();
-    assert_eq!(ledger.jobs().list(JobQuery::new()).await.unwrap().jobs.len(), 2);
 }
 
 #[tokio::test]

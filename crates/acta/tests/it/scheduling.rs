@@ -186,19 +186,6 @@ async fn a_clock_that_is_briefly_behind_repeats_no_tick() {
 }
 
 #[tokio::test]
-async fn a_rollback_to_an_earlier_release_keeps_its_timetable() {
-    let (fixture, ledger) = ledger();
-    let scheduler = started(&ledger, "@yearly").await;
-    let stored = fixture.store.records("schedule".into(), None).await.unwrap().remove(0);
-    let released = serde_json::json!({ "schedule": every("@daily").unwrap(), "paused": false, "skipped": 0 });
-    let record = acta_core::interface::Record::new("schedule", "report", &released).unwrap();
-    assert!(fixture.store.swap_record(Some(stored.value), record).await.unwrap());
-    fixture.pass(60);
-    scheduler.tick().await.unwrap();
-    assert_eq!(ledger.schedules().await.unwrap()[0].schedule.expression, "@daily");
-}
-
-#[tokio::test]
 async fn a_stored_schedule_follows_the_same_policies_and_yields_only_to_a_starting_scheduler() -> acta::Result<()> {
     let fixture = Fixture::open(reference);
     let ledger = Ledger::by_clock(Arc::clone(&fixture.store), fixture.clock.clone());

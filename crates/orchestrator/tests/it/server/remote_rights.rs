@@ -38,6 +38,13 @@ impl Office {
         self.call(&json!({ "is": "WriteFile", "queue": QUEUE, "file": format!("{file:032x}"), "step": step }), chunk)
     }
 
+    /// Begins an upload for the job's first claim.
+    fn begin(&self, file: usize) -> String {
+        let (step, claim) = (json!({ "is": "Begin", "name": "f" }), json!([self.id, { "fence": 1 }]));
+        let file = format!("{file:032x}");
+        self.call(&json!({ "is": "WriteFile", "queue": QUEUE, "file": file, "step": step, "claim": claim }), "")
+    }
+
     fn claim(&self) {
         self.robot.expect(0, "buildout claim --queue work --robot r");
     }
@@ -50,9 +57,9 @@ fn an_upload_needs_a_claim_and_counts_against_a_quota() {
     assert!(office.upload(0, &begin, "").contains("lacks the add right"));
     office.claim();
     for file in 0..1_000 {
-        assert_eq!(office.upload(file, &begin, ""), "");
+        assert_eq!(office.begin(file), "");
     }
-    assert!(office.upload(1_000, &begin, "").contains("1000 uploads"));
+    assert!(office.begin(1_000).contains("1000 uploads"));
     let token = format!("Bearer {}", office.robot.token);
     let line = format!("POST /jobs/{}/attachments?name=f&robot=r&fence=1", office.id);
     let attach = || office.server.send(&line, &[("authorization", &token)], "x").status;
@@ -81,7 +88,8 @@ fn a_result_is_accepted_after_its_claim_has_settled() {
     office.robot.folder.write("shot", "x");
     office.robot.expect(0, &format!("buildout complete {} --fence 1", office.id));
     office.robot.expect(0, &format!("buildout attach {} --fence 1 shot", office.id));
-    assert_eq!(office.upload(0, &json!({ "is": "Begin", "name": "f" }), ""), "", "as a robot of 0.2.0 begins it");
+    let without_claim = office.upload(0, &json!({ "is": "Begin", "name": "f" }), "");
+    assert!(without_claim.contains("lacks the add right"), "{without_claim}");
 }
 
 #[test]
@@ -89,7 +97,7 @@ fn a_result_is_accepted_after_its_claim_has_settled() {
 fn the_server_checks_the_digest_of_an_upload() {
     for office in PROVIDERS.map(Fixture::on).map(Office::new) {
         office.claim();
-        office.upload(1, &json!({ "is": "Begin", "name": "f" }), "");
+        assert_eq!(office.begin(1), "");
         office.upload(1, &json!({ "is": "Chunk", "nth": 0 }), "text");
         let finish = |text| office.upload(1, &json!({ "is": "Finish", "size": 4, "sha256": sha256(text) }), "");
         assert!(finish("else").contains("is not the digest"));

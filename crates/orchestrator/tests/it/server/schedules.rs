@@ -100,7 +100,7 @@ fn a_producer_cannot_undo_a_pause_and_its_schedule_is_noticed_when_its_token_end
         store(&shop)["paused"] == true
     };
     store(&shop);
-    for (actions, is_paused) in [("pause", true), ("resume", false), ("pause", true), ("remove", false)] {
+    for (actions, is_paused) in [("pause", true), ("resume", false), ("pause", true), ("delete", false)] {
         fixture.ok(&format!("schedules {actions} s"));
         assert_eq!(is_paused_again(), is_paused, "after {actions}");
     }

@@ -169,7 +169,8 @@ BEGIN
         ('onDuplicate', 'is neither skip nor replace', a ->> 'onDuplicate' NOT IN ('skip', 'replace')),
         ('maxDelay', 'requires onDuplicate: replace', a ? 'maxDelay' AND NOT acta._replaces(a)),
         ('timeout', 'must be greater than zero', acta._span_of(a ->> 'timeout') = 0),
-        ('cost', 'is not between 1 and {MAX_COST}', (a -> 'cost')::bigint NOT BETWEEN 1 AND {MAX_COST})) f (what, why, applies)
+        ('cost', 'is not between 1 and {MAX_COST}', (a -> 'cost')::bigint NOT BETWEEN 1 AND {MAX_COST})
+    ) f (what, why, applies)
     WHERE f.applies ORDER BY j.ordinality, f.why LIMIT 1;
     IF FOUND THEN
         PERFORM acta._refuse('invalid', format('%s %L %s', bad.what, bad.given, bad.why), bad.what, bad.given, bad.why,
