@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use acta::ops::{AddRequest, CauseCode, ClaimRequest, JobQuery, JobSpec, JobView, Renewal, SummaryOptions};
 use acta::{Context, Failure, FailureKind, Json, Ledger, Name, Outcome, QueueConfig, State, Worker};
-use acta_core::Store;
 use acta_core::interface::{ClaimOutcome, Claimant};
 use acta_core::model::{Presence, WorkerInfo};
 use acta_testkit::fixture::{Fixture, label, reference};
