@@ -1,7 +1,7 @@
 //! The operations of the ledger, written once over [`Rows`].
 //!
-//! Each operation validates the request, gets the next state from [`crate::transition`] and applies the effects to the
-//! rows. A store must run each operation atomically.
+//! Each operation validates the request, gets the next state from [`transition`](crate::model::transition())
+//! and applies the effects to the rows. A store must run each operation atomically.
 
 mod amend;
 mod breaker;

@@ -1,6 +1,6 @@
 //! Outbox tables in application databases, from which a relay delivers jobs to the ledger.
 //!
-//! [`acta_core::relay`] defines the policy, and this module runs the queries. Rows are selected by status, never by a
+//! [`acta_core::loops::relay`] defines the policy, and this module runs the queries. Rows are selected by status, never by a
 //! cursor, so a row whose transaction commits late is not skipped.
 //!
 //! The queries force their index, because a burst of rows arrives before the statistics know of it.
