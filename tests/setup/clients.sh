@@ -3,13 +3,12 @@
 
 ensure_typescript_client() {
     ensure_node
-    # Its tests use a SQLite driver, which is compiled if no build can be downloaded.
+    # One of its tests needs Python to make a datagram socket.
     ensure_python
-    require_programs "g++ make" c++ g++ make
     if [ clients/typescript/package-lock.json -nt clients/typescript/node_modules/.package-lock.json ]; then
         say "installing the TypeScript client's packages"
-        # Optimising the driver would take longer than the tests that use it.
-        CFLAGS=-O0 CXXFLAGS=-O0 npm ci --prefix clients/typescript --loglevel=error --no-audit --no-fund
+        # better-sqlite3 comes compiled, but npm would still run node-gyp for it, which may download headers.
+        npm ci --prefix clients/typescript --ignore-scripts --loglevel=error --no-audit --no-fund
     fi
     hide_outer_node_packages clients
 }

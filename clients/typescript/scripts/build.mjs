@@ -13,7 +13,7 @@ import {
   statSync,
   writeFileSync,
 } from "node:fs";
-import { createRequire } from "node:module";
+import { findPackageJSON } from "node:module";
 import { dirname, join } from "node:path";
 import { embedPrograms, guardBuiltins } from "./bundling.mjs";
 
@@ -31,7 +31,7 @@ function digestOf(paths) {
 }
 
 function compile(args) {
-  const tsc = createRequire(import.meta.url).resolve("typescript/bin/tsc");
+  const tsc = join(dirname(findPackageJSON("@typescript/native", import.meta.url)), "bin/tsc");
   // The output of a source file that has been removed must not be packed.
   rmSync("dist", { recursive: true, force: true });
   const { status } = spawnSync(process.execPath, [tsc, ...args], { stdio: "inherit" });
