@@ -13,7 +13,7 @@ concurrency:
   cancel-in-progress: true
 
 env:
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
   # Nothing is built twice, and a hosted runner has little disk space.
   CARGO_INCREMENTAL: "0"
 
@@ -27,7 +27,7 @@ jobs:
     timeout-minutes: 120
     # ./test installs Debian's packages. Tests that kill processes need an init to reap them.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --shm-size 4g
     steps:
       - uses: actions/checkout@v5
@@ -35,7 +35,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       # ./test full fetches actionlint, shellcheck, cargo-deny, mdBook and lychee with it.
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -68,11 +68,15 @@ ensure_python() {
     rm "$programs/python"
 }
 
-has_node_20() { npm --version && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; }
+has_node() { npm --version && node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'; }
 
 ensure_node() {
     local node
-    require "Node.js, version 20 or later, with npm" "nodejs npm" has_node_20
+    # Debian's and Ubuntu's packages are too old to install.
+    if ! on_machine has_node >/dev/null 2>&1; then
+        echo "error: no Node.js, version 26 or later, with npm; install it from nodejs.org or with a version manager" >&2
+        exit 2
+    fi
     # A version manager's shims need the machine's PATH, so these are the programs behind them.
     node=$(on_machine node -p process.execPath)
     expose npm npx
