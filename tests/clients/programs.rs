@@ -67,7 +67,7 @@ struct Run {
 }
 
 pub(crate) async fn program(Program { program, stop }: Program, context: Context) -> Result<Trace, JobError> {
-    let key = context.job().identity.key.as_ref().map(ToString::to_string).unwrap_or_default();
+    let key = context.job().identity.key.as_ref().map_or_default(ToString::to_string);
     let run = Run { context, key, stop, is_dead: AtomicBool::new(false) };
     run.record("run")?;
     run.branch(&program, "p".into()).await

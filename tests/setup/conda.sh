@@ -18,7 +18,7 @@ conda_environment() {
 check_target() (
     say "$1"
     if [ ! -d "$(rustc --print target-libdir --target "$1")" ]; then
-        folder=$(conda_environment "$1" "rust-std-$1>=1.95" rust)
+        folder=$(conda_environment "$1" "rust-std-$1>=1.100" rust)
         PATH=$folder/bin:$PATH
     fi
     ring=$(cargo pkgid ring | sed 's/.*@//; s/\./_/g')

@@ -24,7 +24,7 @@ fn config(limits: Vec<Limit>) -> QueueConfig {
 /// `refusal` is a part of the error, or empty if the limits are valid.
 #[track_caller]
 fn check(limits: Vec<Limit>, refusal: &str) {
-    let error = config(limits).check().err().map(|error| error.to_string()).unwrap_or_default();
+    let error = config(limits).check().err().map_or_default(|error| error.to_string());
     assert!(error.contains(refusal) && error.is_empty() == refusal.is_empty(), "{error:?}");
 }
 

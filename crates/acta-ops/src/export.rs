@@ -118,7 +118,7 @@ async fn conflict_rows(ledger: &acta::Ledger, import: Option<String>, within: &[
             // Release 0.4 would take a row without an id for a correction.
             ("id", format!("{id}-{CONFLICT}")),
             ("queue", import.queue.to_string()),
-            ("key", conflict.key.as_ref().map(ToString::to_string).unwrap_or_default()),
+            ("key", conflict.key.as_ref().map_or_default(ToString::to_string)),
             ("status", CONFLICT.into()),
             ("exception", conflict.to_string()),
         ];

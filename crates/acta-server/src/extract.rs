@@ -83,7 +83,7 @@ impl Upload {
         // Tracking the path is slow, so do it only to describe an error.
         serde_json::from_slice(text).map_err(|error| {
             let tracked = serde_path_to_error::deserialize::<_, T>(&mut serde_json::Deserializer::from_slice(text));
-            located(&tracked.err().map(|error| error.path().to_string()).unwrap_or_default(), error.to_string())
+            located(&tracked.err().map_or_default(|error| error.path().to_string()), error.to_string())
         })
     }
 }

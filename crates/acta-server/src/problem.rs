@@ -71,7 +71,7 @@ impl Problem {
 
     /// For a private server that cannot use its ledger. Its client must not retry.
     pub(crate) fn misconfigured(error: &Error) -> Self {
-        let hint = error.hint().map(|hint| format!("; {hint}")).unwrap_or_default();
+        let hint = error.hint().map_or_default(|hint| format!("; {hint}"));
         Self::new(StatusCode::FAILED_DEPENDENCY, format!("{error}{hint}"))
     }
 
@@ -97,7 +97,7 @@ impl Problem {
 
     /// Prefixes the problem's field with `list[index]`.
     pub(crate) fn within(self, list: &str, index: usize) -> Self {
-        let field = self.field.map(|field| format!(".{field}")).unwrap_or_default();
+        let field = self.field.map_or_default(|field| format!(".{field}"));
         Self { field: Some(format!("{list}[{index}]{field}")), ..self }
     }
 

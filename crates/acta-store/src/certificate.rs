@@ -44,14 +44,14 @@ pub fn https_config(trusted: Vec<CertificateDer<'static>>) -> Result<ClientConfi
 }
 
 fn decode(certificate: &CertificateDer<'_>) -> Result<TbsCertificate, Error> {
-    Ok(Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?.tbs_certificate)
+    Ok(Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?.tbs_certificate().clone())
 }
 
 /// Says what to do about a version 1 certificate, which `openssl x509 -req` makes unless it is given an extension.
 fn explained(error: Error, certificate: &CertificateDer<'_>) -> Error {
     const ADVICE: &str = "the server's certificate has X.509 version 1; issue it again with a subjectAltName extension";
     match decode(certificate) {
-        Ok(decoded) if decoded.version == x509_cert::Version::V1 => {
+        Ok(decoded) if decoded.version() == x509_cert::Version::V1 => {
             let advice: Box<dyn std::error::Error + Send + Sync> = ADVICE.into();
             CertificateError::Other(rustls::OtherError(advice.into())).into()
         }
@@ -61,9 +61,10 @@ fn explained(error: Error, certificate: &CertificateDer<'_>) -> Error {
 
 /// Whether `host` is the certificate's common name, which counts only if there are no alternative names.
 fn has_common_name(certificate: &TbsCertificate, host: &str) -> bool {
-    let mut subject = certificate.subject.0.iter().flat_map(|part| part.0.iter());
-    matches!(certificate.get::<SubjectAltName>(), Ok(None))
-        && subject
+    matches!(certificate.get_extension::<SubjectAltName>(), Ok(None))
+        && certificate
+            .subject()
+            .iter()
             .find(|part| part.oid == COMMON_NAME)
             .is_some_and(|name| name.value.value().eq_ignore_ascii_case(host.as_bytes()))
 }
@@ -80,7 +81,7 @@ impl ServerCertVerifier for Verifier {
         let Some(roots) = &self.roots else { return Ok(ServerCertVerified::assertion()) };
         let parsed = ParsedCertificate::try_from(certificate).map_err(|error| explained(error, certificate))?;
         if self.own_roots.contains(certificate) {
-            let validity = decode(certificate)?.validity;
+            let validity = *decode(certificate)?.validity();
             let [from, until] = [validity.not_before, validity.not_after].map(|time| time.to_unix_duration().as_secs());
             if !(from..=until).contains(&now.as_secs()) {
                 return Err(if now.as_secs() < from {

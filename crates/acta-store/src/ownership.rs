@@ -56,7 +56,7 @@ pub(crate) struct OpenedFile {
 
 impl OpenedFile {
     pub(crate) fn at(path: &Path) -> Self {
-        let id = id(path).map(OnceLock::from).unwrap_or_default();
+        let id = id(path).map_or_default(OnceLock::from);
         Self { path: std::path::absolute(path).unwrap_or_else(|_| path.to_owned()), id }
     }
 

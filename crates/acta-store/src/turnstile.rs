@@ -89,8 +89,10 @@ impl Turnstile {
 
 #[cfg(feature = "sqlite")]
 thread_local! {
-    /// When this thread's statement first found the database locked. A busy handler has no state of its own.
+    /// When this thread's statement first found the database locked.
     static BUSY_SINCE: Cell<Instant> = Cell::new(Instant::now());
+    /// How long it may then wait.
+    static BUSY_LIMIT: Cell<Duration> = const { Cell::new(PATIENCE) };
 }
 
 /// SQLite's busy handler. Returns `true` to retry.
@@ -99,8 +101,20 @@ pub(crate) fn retry_when_busy(attempts: i32) -> bool {
     if attempts == 0 {
         BUSY_SINCE.set(Instant::now());
     }
-    std::thread::park_timeout(PAUSE);
-    BUSY_SINCE.get().elapsed() < PATIENCE
+    let may_wait = BUSY_SINCE.get().elapsed() < BUSY_LIMIT.get();
+    if may_wait {
+        std::thread::park_timeout(PAUSE);
+    }
+    may_wait
+}
+
+/// Runs a statement that waits at most `limit` for locks.
+#[cfg(feature = "sqlite")]
+pub(crate) fn waiting_at_most<T>(limit: Duration, statement: impl FnOnce() -> T) -> T {
+    let usual = BUSY_LIMIT.replace(limit);
+    let result = statement();
+    BUSY_LIMIT.set(usual);
+    result
 }
 
 #[cfg(all(test, feature = "sqlite"))]
@@ -125,5 +139,7 @@ mod tests {
         assert!(!retry_when_busy(1));
         assert!(retry_when_busy(0), "the next statement starts a new wait");
         assert!(retry_when_busy(i32::MAX));
+        assert!(!waiting_at_most(Duration::ZERO, || retry_when_busy(0)));
+        assert!(retry_when_busy(0), "the limit was for one statement");
     }
 }

@@ -87,7 +87,7 @@ impl Printer {
     /// Rows under headings. The cells may hold any text.
     pub(crate) fn table(&self, headings: &[&str], rows: &[Vec<String>]) -> Result<()> {
         let mut table = comfy_table::Table::new();
-        table.load_preset(comfy_table::presets::NOTHING).set_header(headings.to_vec());
+        table.load_style(comfy_table::presets::NOTHING).set_header(headings.to_vec());
         for row in rows {
             table.add_row(row.iter().map(|cell| safe(cell).into_owned()));
         }

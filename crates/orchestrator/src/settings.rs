@@ -291,7 +291,7 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
         let name = source.split_once('=').map(|(name, _)| name.trim()).filter(|name| {
             name.chars().all(|character| character.is_ascii_lowercase() || character == '_') && !cause.contains(name)
         });
-        let name = name.map(|name| format!("{name}: ")).unwrap_or_default();
+        let name = name.map_or_default(|name| format!("{name}: "));
         let cause = match source.chars().find(|character| matches!(character, '\u{a0}' | '“' | '”' | '„' | '‘' | '’')) {
             Some('\u{a0}') => format!("{cause}; the line has a non-breaking space, so replace that with an ordinary one"),
             Some(_) => format!("{cause}; the line has typographic quotes, so replace those with straight ones"),

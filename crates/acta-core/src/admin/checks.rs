@@ -192,7 +192,7 @@ impl Warnings {
             self.expired += usize::from(job_state.is_lapsed(now));
             if job_state.is_lapsed(now) && self.expired <= MAX_REPORTED {
                 let holder = job_state.claimed_by.as_ref().map_or("a robot", |robot| robot.as_str());
-                let until = job_state.lease_expires_at.map(|at| at.to_string()).unwrap_or_default();
+                let until = job_state.lease_expires_at.map_or_default(|at| at.to_string());
                 let fix = if queue.paused || job_state.lane_paused {
                     "jobs are not reclaimed while their queue or lane is paused; resume it"
                 } else if job_state.holder().is_some_and(|holder| holder.is_behind_server) {

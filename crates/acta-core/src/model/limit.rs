@@ -247,7 +247,7 @@ impl QueueConfig {
     /// The quota for a limit key. It is empty if the key's limit was removed.
     pub(crate) fn quota(&self, key: &str) -> Quota {
         let (_, partition) = key.split_once(':').unwrap_or_default();
-        self.limit_of(key).map(|limit| limit.quota_of(partition)).unwrap_or_default()
+        self.limit_of(key).map_or_default(|limit| limit.quota_of(partition))
     }
 }
 

@@ -47,7 +47,7 @@ impl<R: Rows> Rules<'_, R> {
     fn refund(&mut self, job: &Identity, claimed_at: Timestamp) -> Result<()> {
         let (policy, own) = (self.policy()?, self.rows.queue().namespace.clone());
         for key in policy.limit_key(job).into_iter().chain(policy.overall_key()) {
-            let sharers = policy.limit_of(&key).map(|limit| limit.shared_with.as_slice()).unwrap_or_default();
+            let sharers = policy.limit_of(&key).map_or_default(|limit| limit.shared_with.as_slice());
             for window in policy.quota(&key).windows.rates() {
                 let slice = tagged(&key, &current_slice(window, claimed_at.as_millis() * 1_000).0);
                 for queue in [&own].into_iter().chain(sharers) {

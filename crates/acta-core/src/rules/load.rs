@@ -59,7 +59,7 @@ impl Load {
     }
 
     fn sharers_of(&self, key: &str) -> &[Namespace] {
-        self.policy.limit_of(key).and_then(|limit| self.sharers.get(&limit.name)).map(Vec::as_slice).unwrap_or_default()
+        self.policy.limit_of(key).and_then(|limit| self.sharers.get(&limit.name)).map_or_default(Vec::as_slice)
     }
 
     pub(super) fn is_shared(&self, key: &str) -> bool {
@@ -77,7 +77,7 @@ impl Load {
     }
 
     fn meter(&self, key: &str) -> Meter<'_> {
-        let throttles = self.throttles.get(key).map(Vec::as_slice).unwrap_or_default();
+        let throttles = self.throttles.get(key).map_or_default(Vec::as_slice);
         Meter { quota: self.policy.quota(key), throttles, now_us: self.now_us }
     }
 
@@ -323,6 +323,6 @@ impl<R: Rows> Rules<'_, R> {
 
     /// The partitions that have running jobs, recent starts or a hold.
     pub fn limit_usage(&mut self) -> Result<Vec<LimitUsage>> {
-        Ok(self.limit_load()?.map(|load| load.usages()).unwrap_or_default())
+        Ok(self.limit_load()?.map_or_default(|load| load.usages()))
     }
 }

@@ -214,7 +214,7 @@ impl<R: Rows> Rules<'_, R> {
         event_kind: EventKind,
         operation: &Operation,
     ) -> Result<()> {
-        let fence = Some(job_state.fence).filter(|_| job_state.state.is_held());
+        let fence = job_state.state.is_held().then_some(job_state.fence);
         let ends_claim = fence.is_some() && event_kind == EventKind::Cancelled;
         let times = if ends_claim { EntryTimes::before(job_state) } else { EntryTimes::default() };
         self.try_advance(id, row, job_state, event, &Facts::at(self.now))?;

@@ -24,6 +24,7 @@ pub enum Error {
     },
     /// A name differs from an existing one only by case.
     #[error("{what} {:?} differs from the existing {:?} only by case", shown(what, given), shown(what, existing))]
+    #[allow(clippy::duplicated_attributes, reason = "the lint takes the two calls for attributes")]
     CaseDiffers {
         /// Which kind of name it is.
         what: &'static str,
@@ -167,7 +168,7 @@ fn quoted_unless_empty(given: &str) -> String {
 }
 
 fn held_by(holder: Option<&str>) -> String {
-    holder.map(|robot| format!(" by {robot:?}")).unwrap_or_default()
+    holder.map_or_default(|robot| format!(" by {robot:?}"))
 }
 
 /// Truncates a value to fit one line of an error message.

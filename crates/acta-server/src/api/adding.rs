@@ -225,7 +225,7 @@ fn compared_part(body: &[u8]) -> Cow<'_, [u8]> {
         #[serde(borrow)]
         typed: Option<&'a RawValue>,
     }
-    let items = serde_json::from_slice::<Body<'_>>(body).map(|body| body.items).unwrap_or_default();
+    let items = serde_json::from_slice::<Body<'_>>(body).map_or_default(|body| body.items);
     let mut ignored: Vec<_> =
         items.iter().flat_map(|item| [item.metadata, item.typed]).flatten().map(RawValue::get).collect();
     ignored.sort_by_key(|value| value.as_ptr());

@@ -168,7 +168,7 @@ async fn heartbeat(
     }
     let id = id.map(|id| ops.hear_from(&id.label()));
     (renewal.worker, renewal.names) =
-        request.worker.map(|worker| worker.into_presence(id, robot, request.items.len())).unwrap_or_default();
+        request.worker.map_or_default(|worker| worker.into_presence(id, robot, request.items.len()));
     // This is a header because older servers refuse unknown fields, and a refused heartbeat would lose the leases. For
     // the same reason, ignore a bad value.
     renewal.stuck = headers.get("acta-stuck-handlers").and_then(|count| count.to_str().ok()?.parse().ok());

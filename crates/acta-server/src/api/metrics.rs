@@ -22,7 +22,7 @@ fn labels(queue: &acta_core::Namespace) -> String {
 pub(super) async fn render(State(app): AppState) -> Result<Response, Problem> {
     let (queues, outboxes) = (app.queues(SECOND).await?, app.outboxes(SECOND).await?);
     let is_writable = app.check_writable().await.map_err(hidden).is_ok();
-    let mut text = app.config.metrics.as_ref().map(|render| render()).unwrap_or_default();
+    let mut text = app.config.metrics.as_ref().map_or_default(|render| render());
     let mut gauge = |name: &str, help: &str, samples: Samples| {
         let _ = writeln!(text, "# HELP acta_{name} {help}\n# TYPE acta_{name} gauge");
         for (labels, value) in samples {

@@ -19,7 +19,7 @@ use crate::problem::Problem;
 const MAX_WAIT: Duration = Duration::from_mins(1);
 /// Validates the `wait` of a request.
 pub(crate) fn checked_wait(wait: Option<Span>) -> Result<Duration, Problem> {
-    Some(wait.map(Span::to_std).unwrap_or_default())
+    Some(wait.map_or_default(Span::to_std))
         .filter(|wait| *wait <= MAX_WAIT)
         .ok_or_else(|| Problem::invalid("wait", format!("wait may be at most {}s", MAX_WAIT.as_secs())))
 }

@@ -81,8 +81,8 @@ pub(super) async fn wait_for_jobs(poll: &Poll<'_>, terms: Terms) -> Result<Attem
         (deadline, check_at) = (tick_before(deadline), tick_before(now + SECOND));
     }
     let waiters = shared(&app.polls.lines, wishes(poll).collect());
-    let repeats = first.idempotency_key.clone().map(|key| shared(&waiters.repeats, key)).unwrap_or_default();
-    let stop = first.holder.map(|worker| app.polls.stop_of(poll.caller.name(), worker)).unwrap_or_default();
+    let repeats = first.idempotency_key.clone().map_or_default(|key| shared(&waiters.repeats, key));
+    let stop = first.holder.map_or_default(|worker| app.polls.stop_of(poll.caller.name(), worker));
     let stopping = async {
         app.config.stopping.cancelled().await;
         sleep(MAX_WAIT_WHILE_STOPPING).await;
@@ -168,7 +168,7 @@ async fn end_in_line(poll: &Poll<'_>, waiters: &Waiters, terms: Terms) -> Result
     if let Some(attempt) = repeat(poll, &outlooks).await? {
         return Ok(attempt);
     }
-    let found = waiters.latest_for(poll).map(|look| look.empties).unwrap_or_default();
+    let found = waiters.latest_for(poll).map_or_default(|look| look.empties);
     let empty = |(index, outlook): (usize, Outlook)| match found.get(index) {
         Some(known @ Empty::Claimed(Some(_))) if !outlook.is_suspended => *known,
         _ => Empty::Unmade(outlook),

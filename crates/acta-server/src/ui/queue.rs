@@ -65,7 +65,7 @@ struct Setting {
 }
 
 fn setting(label: &'static str, field: &'static str, value: Option<impl ToString>, default: &impl ToString) -> Setting {
-    let value = value.map(|value| value.to_string()).unwrap_or_default();
+    let value = value.map_or_default(|value| value.to_string());
     Setting { label, field, input: "text", value, default: default.to_string() }
 }
 
@@ -120,7 +120,7 @@ impl QueuePage {
     }
 
     fn schema(&self) -> String {
-        self.queue.settings.schema.as_ref().map(|schema| format!("{schema:#}")).unwrap_or_default()
+        self.queue.settings.schema.as_ref().map_or_default(|schema| format!("{schema:#}"))
     }
 
     /// The choices of the upload dialog, each with an example. A pattern that the queue remembers is among them.

@@ -425,11 +425,11 @@ impl SnapshotBackend for Files {
     }
 
     fn vitals(&mut self, namespace: &Namespace) -> Result<Vitals> {
-        Ok(self.stats(namespace)?.map(|(vitals, _)| vitals.clone()).unwrap_or_default())
+        Ok(self.stats(namespace)?.map_or_default(|(vitals, _)| vitals.clone()))
     }
 
     fn measures(&mut self, namespace: &Namespace) -> Result<MeasuresByMinute> {
-        Ok(self.stats(namespace)?.map(|(_, measures)| measures.clone()).unwrap_or_default())
+        Ok(self.stats(namespace)?.map_or_default(|(_, measures)| measures.clone()))
     }
 
     fn save_stats(&mut self, namespace: &Namespace, vitals: Vitals, measures: MeasuresByMinute) -> Result<()> {

@@ -248,7 +248,7 @@ fn key_hold(identity: &Identity) -> KeyHold {
 pub(super) fn aside(queue: &Queue, job: &Job) -> JobMetadata {
     let Job { row, identity, standing: job_state, detail } = job;
     JobMetadata {
-        row: Some(*row).filter(|_| super::reconcile::row_of(&queue.namespace, &identity.id) != Some(*row)),
+        row: (super::reconcile::row_of(&queue.namespace, &identity.id) != Some(*row)).then_some(*row),
         place: Some(job_state.place).filter(|place| place != row),
         backoff: identity.backoff,
         attributes: acta_core::Attributes::clone(&identity.attributes),

@@ -46,7 +46,7 @@ impl TableName {
         let quote = if dialect == Dialect::Mysql { '`' } else { '"' };
         // SQLite allows no schema after `CREATE INDEX … ON`, and `main` is its default.
         let schema = self.schema().filter(|schema| (dialect, *schema) != (Dialect::Sqlite, "main"));
-        let schema = schema.map(|schema| format!("{quote}{schema}{quote}.")).unwrap_or_default();
+        let schema = schema.map_or_default(|schema| format!("{quote}{schema}{quote}."));
         ["_source", "_discarded", ""].iter().fold(text.replace("{name}", self.bare()), |text, suffix| {
             text.replace(&format!("{{table}}{suffix}"), &format!("{schema}{quote}{}{suffix}{quote}", self.bare()))
         })

@@ -119,7 +119,7 @@ impl PostgresStore {
         };
         let (settled, answer) = match done {
             Err(Error::NotFound { what: "queue", .. }) => {
-                return Ok((wave.map(Wave::no_such_queue).unwrap_or_default(), ClaimAnswer::no_such_queue(&claim)));
+                return Ok((wave.map_or_default(Wave::no_such_queue), ClaimAnswer::no_such_queue(&claim)));
             }
             // A blocked claim must not hold up results until their leases expire.
             Err(error) if error.is_busy() => {

@@ -28,7 +28,7 @@ pub(super) fn config(session: &mut Session<'_>, namespace: &Namespace) -> Result
 }
 
 pub(super) fn stored_config(session: &mut Session<'_>, namespace: &Namespace) -> Result<QueueConfig> {
-    let settings = session.namespace(namespace)?.map(|(_, queue)| queue.settings).unwrap_or_default();
+    let settings = session.namespace(namespace)?.map_or_default(|(_, queue)| queue.settings);
     Ok(join_config(&settings, session.policy(namespace)?))
 }
 

@@ -112,11 +112,13 @@ impl Db {
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
             | OpenFlags::SQLITE_OPEN_NO_MUTEX
             | if writes { OpenFlags::SQLITE_OPEN_CREATE } else { OpenFlags::empty() };
-        let raw = Connection::open_with_flags(path, flags).map_err(|error| translate(&place, &error))?;
+        let mut raw = Connection::open_with_flags(path, flags).map_err(|error| translate(&place, &error))?;
+        raw.busy_handler(Some(turnstile::retry_when_busy)).map_err(|error| translate(&place, &error))?;
+        #[cfg(test)]
+        super::work::watch(&mut raw, writes);
         let db =
             Self { raw, place, updates: RefCell::default(), finds: RefCell::default(), inserts: RefCell::default() };
         let prepare = || -> rusqlite::Result<()> {
-            db.raw.busy_handler(Some(turnstile::retry_when_busy))?;
             db.raw.set_prepared_statement_cache_capacity(256);
             // Make plans independent of bound values, so that no statement is prepared twice.
             db.raw.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;

@@ -45,10 +45,7 @@ fn run(db: &Db, pragma: &str) -> Result<Progress> {
 
 /// Runs a checkpoint that waits at most `wait` for the writer and the readers.
 fn run_waiting(db: &Db, pragma: &str, wait: Duration) -> Result<Progress> {
-    db.raw.busy_timeout(wait).map_err(|error| db.fault(&error))?;
-    let progress = run(db, pragma);
-    db.raw.busy_handler(Some(turnstile::retry_when_busy)).map_err(|error| db.fault(&error))?;
-    progress
+    turnstile::waiting_at_most(wait, || run(db, pragma))
 }
 
 /// Moves the whole log into the database file and empties it. Returns false if a reader has prevented that.

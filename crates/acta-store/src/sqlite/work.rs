@@ -1,10 +1,11 @@
 //! Counts the steps of SQLite's virtual machine and the bytes that it reads, for the guards of the test kit.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use acta_testkit::Fixture;
 use acta_testkit::work::{Meter, Rig, Work};
-use acta_testkit::{Fixture, block_on};
 use async_trait::async_trait;
 
 use super::session::Session;
@@ -46,34 +47,42 @@ impl Meter for StepMeter {
     }
 }
 
+thread_local! {
+    /// The counts of the store that this thread is opening.
+    static OPENING: RefCell<Option<Arc<Counts>>> = const { RefCell::new(None) };
+}
+
+/// Counts the steps of a new connection, if it belongs to a rig.
+pub(super) fn watch(connection: &mut rusqlite::Connection, writes: bool) {
+    let Some(counts) = OPENING.with_borrow(Clone::clone) else { return };
+    let stepped = Arc::clone(&counts);
+    let step = move || {
+        stepped.total.fetch_add(1, Relaxed);
+        stepped.current.fetch_add(writes.into(), Relaxed);
+        false
+    };
+    let commit = move || {
+        counts.largest.fetch_max(counts.current.swap(0, Relaxed), Relaxed);
+        false
+    };
+    connection.progress_handler(1, Some(step)).unwrap();
+    connection.commit_hook(Some(commit)).unwrap();
+}
+
 fn rig() -> Rig {
-    let mut opened = None;
+    let (mut opened, counts) = (None, Arc::<Counts>::default());
+    OPENING.set(Some(Arc::clone(&counts)));
     let fixture = Fixture::open(|given| {
         let folder = tempfile::tempdir().unwrap();
         let options = Options { synchronous: Synchronous::Normal, clock: given.clock, random: Some(given.random) };
         let store = Arc::new(SqliteStore::open(folder.path().join("acta.db"), options).unwrap());
         (Arc::clone(opened.insert(store)) as _, Box::new(folder))
     });
-    let (store, counts) = (opened.unwrap(), Arc::<Counts>::default());
-    for (thread, writes) in [(&store.writer, true), (&store.reader, false)] {
-        let (stepped, committed) = (Arc::clone(&counts), Arc::clone(&counts));
-        let step = move || {
-            stepped.total.fetch_add(1, Relaxed);
-            stepped.current.fetch_add(writes.into(), Relaxed);
-            false
-        };
-        let commit = move || {
-            committed.largest.fetch_max(committed.current.swap(0, Relaxed), Relaxed);
-            false
-        };
-        let install = thread.run(|session| {
-            session.db.raw.progress_handler(1, Some(step)).unwrap();
-            session.db.raw.commit_hook(Some(commit)).unwrap();
-            Ok(())
-        });
-        block_on(install).unwrap();
-    }
-    Rig::new(fixture, StepMeter(store, counts))
+    OPENING.set(None);
+    assert!(counts.largest.swap(0, Relaxed) > 0, "creating the ledger was not counted");
+    counts.total.store(0, Relaxed);
+    counts.current.store(0, Relaxed);
+    Rig::new(fixture, StepMeter(opened.unwrap(), counts))
 }
 
 acta_testkit::work_guards!(rig, "slow; runs in ./test full");

@@ -83,7 +83,7 @@ async fn settled(store: &PostgresStore, id: &str, outcome: Outcome) -> String {
         .unwrap()
         .remove(0)
         .unwrap_or_else(|error| panic!("{outcome:?}: {error}"));
-    let run_at = answer.run_at.map(|run_at| run_at.as_millis().to_string()).unwrap_or_default();
+    let run_at = answer.run_at.map_or_default(|run_at| run_at.as_millis().to_string());
     format!("{}|{run_at}", answer.state.word())
 }
 

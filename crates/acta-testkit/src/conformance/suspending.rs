@@ -46,7 +46,7 @@ async fn ends(fixture: &Fixture) -> [usize; 2] {
 
 async fn suspensions(fixture: &Fixture) -> Vec<Suspension> {
     let record = fixture.store.records(RecordKind::Gate.name().into(), None).await.unwrap().pop();
-    let gate: Gate = record.map(|record| record.decode().unwrap()).unwrap_or_default();
+    let gate: Gate = record.map_or_default(|record| record.decode().unwrap());
     gate.suspensions(true, Fixture::at(fixture.clock_at()))
 }
 

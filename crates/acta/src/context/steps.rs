@@ -178,7 +178,7 @@ impl<'c> Step<'c> {
                 Error::invalid("step", name, "needs a max_attempts of at least 1 in order to be retried").into()
             );
         }
-        context.open(CallId { is_spawn: false, name, number: 1 }, Some(branch).filter(|_| !options.is_blocking)).await
+        context.open(CallId { is_spawn: false, name, number: 1 }, (!options.is_blocking).then_some(branch)).await
     }
 }
 

@@ -250,7 +250,7 @@ impl Round<'_> {
 
 /// Every `namespace` spelling of a batch's queue. If a poll excluded only some, later rows could overtake earlier ones.
 fn queues(rows: &Deliverable) -> Vec<String> {
-    rows.first().map(|(_, delivery)| delivery.namespace.spellings()).unwrap_or_default()
+    rows.first().map_or_default(|(_, delivery)| delivery.namespace.spellings())
 }
 
 /// The first error of a round.

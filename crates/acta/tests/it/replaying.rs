@@ -86,7 +86,7 @@ impl Trial {
     async fn output(&self) -> String {
         let item = self.finish().await;
         assert_eq!(item.state, Some(State::Succeeded), "{:?}", item.exception);
-        item.output.map(|output| output.to_string()).unwrap_or_default()
+        item.output.map_or_default(|output| output.to_string())
     }
 
     /// The code and the message of a job that has failed in its first attempt.

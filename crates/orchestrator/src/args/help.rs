@@ -50,7 +50,7 @@ fn grouped(mut command: Command, path: &str, groups: &Groups) -> Command {
 /// Says what a common wrong guess means, where clap would suggest a word that is only spelt alike.
 pub(crate) fn answer_guess(error: &mut clap::Error) {
     let given = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
-    let given = given.map(ToString::to_string).unwrap_or_default();
+    let given = given.map_or_default(ToString::to_string);
     let is_first = std::env::args_os().nth(1).is_some_and(|first| first == *given);
     let meant = match given.as_str() {
         "--failed" => "--status failed".into(),

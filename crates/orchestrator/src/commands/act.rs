@@ -175,7 +175,7 @@ async fn restart_plans(
 
 fn describe_repeats(plan: Option<&RestartPlan>) -> String {
     let repeats = plan.map(|plan| &plan.repeats).filter(|repeats| !repeats.is_empty());
-    repeats.map(|repeats| format!("; these steps run again: {}", repeats.join(", "))).unwrap_or_default()
+    repeats.map_or_default(|repeats| format!("; these steps run again: {}", repeats.join(", ")))
 }
 
 pub(super) async fn edit(settings: &Settings, printer: &Printer, args: &EditArgs) -> Result<Exit> {

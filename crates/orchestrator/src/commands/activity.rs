@@ -92,7 +92,7 @@ fn worker(queue: &QueueSummary, view: &WorkerStatus, held: &HeldJobs) -> Vec<Str
     // The worker's own report may be half a minute old, so it is used only if its jobs cannot be counted.
     let is_counted = held.is_complete && !shares_name(queue, view);
     let running = if is_counted { held.of(view, &queue.namespace).len() } else { info.running as usize };
-    let stuck = view.stuck.map(|count| format!(", {count} stuck")).unwrap_or_default();
+    let stuck = view.stuck.map_or_default(|count| format!(", {count} stuck"));
     vec![
         info.robot.to_string(),
         status.into(),

@@ -46,7 +46,7 @@ pub(super) async fn alerts(settings: &Settings, printer: &Printer) -> Result<Exi
     };
     printer.list(&alerts, "nothing needs attention", &["ALERT", "SUBJECT", "QUEUE", "DETAIL"], |alert| {
         let Shown { title, subject, detail, queue, job } = serde_json::from_str(alert.get()).unwrap_or_default();
-        let job = job.map(|id| format!(" See {id}.")).unwrap_or_default();
+        let job = job.map_or_default(|id| format!(" See {id}."));
         vec![title, subject, queue.map_or_else(|| "-".into(), |queue| queue.path()), format!("{detail}{job}")]
     })
 }

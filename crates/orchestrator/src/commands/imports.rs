@@ -101,11 +101,8 @@ async fn show(ledger: &Ledger, printer: &Printer, id: &str) -> Result<()> {
     lines.extend(import.cancelled_at.map(|at| ("cancelled", at.to_string())));
     lines.extend(conflicts.iter().map(|conflict| ("conflict", conflict.to_string())));
     if let Some(Handled { at, actor, note, .. }) = &import.handled {
-        let by = actor.as_ref().map(|actor| format!(" by {actor}")).unwrap_or_default();
-        lines.push((
-            "handled",
-            format!("{at}{by}{}", note.as_ref().map(|note| format!(": {note}")).unwrap_or_default()),
-        ));
+        let by = actor.as_ref().map_or_default(|actor| format!(" by {actor}"));
+        lines.push(("handled", format!("{at}{by}{}", note.as_ref().map_or_default(|note| format!(": {note}")))));
     }
     let query = JobQuery::new().import(id).open_failures().oldest_first().without_payloads().limit(MAX_FAILURES);
     for job in ledger.jobs().list(query).await?.jobs {

@@ -86,7 +86,7 @@ async fn show(settings: &Settings, printer: &Printer, args: &LaneArgs) -> Result
         }
         return Ok(Exit::Done);
     }
-    let paused = view.pause.as_ref().map(|pause| format!(", {pause}")).unwrap_or_default();
+    let paused = view.pause.as_ref().map_or_default(|pause| format!(", {pause}"));
     printer.complain(&format!("unfinished items: {}{paused}", unfinished(&view)));
     let row = |found: &JobView| {
         let job_state = &found.job.standing;

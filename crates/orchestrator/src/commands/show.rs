@@ -54,8 +54,8 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, job: &JobAr
         printer.line(&format!("{:<12} until it is restarted, skipped or marked as handled", "holds lane"))?;
     }
     if let Some(mark) = found.handled() {
-        let actor = mark.actor.as_ref().map(|actor| format!(", by {actor}")).unwrap_or_default();
-        let note = mark.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
+        let actor = mark.actor.as_ref().map_or_default(|actor| format!(", by {actor}"));
+        let note = mark.note.as_ref().map_or_default(|note| format!(": {note}"));
         printer.line(&format!("{:<12} {}{actor}{note}", "handled", mark.at))?;
     }
     for entry in history {
@@ -123,8 +123,8 @@ fn lines(namespace: &str, item: &Item, counted: u32) -> Vec<(&'static str, Strin
 }
 
 fn describe_exception(exception: &Exception) -> String {
-    let code = exception.code.as_ref().map(|code| format!(" [{code}]")).unwrap_or_default();
-    let step = exception.step.as_ref().map(|step| format!(" in step {step:?}")).unwrap_or_default();
+    let code = exception.code.as_ref().map_or_default(|code| format!(" [{code}]"));
+    let step = exception.step.as_ref().map_or_default(|step| format!(" in step {step:?}"));
     format!("{}{code}{step}: {}", words(&format!("{:?}", exception.kind)), exception.message)
 }
 

@@ -50,7 +50,7 @@ pub(super) async fn children(settings: &Settings, printer: &mut Printer, args: &
         if printer.is_json() {
             printer.json(&child)?;
         } else {
-            let key = child.key.map(|key| format!("  {key}")).unwrap_or_default();
+            let key = child.key.map_or_default(|key| format!("  {key}"));
             let failure =
                 child.exception.map(|failure| format!("  {}", failure.message.lines().next().unwrap_or_default()));
             printer.line(&format!("{:<10}  {}{key}{}", child.status, child.id, failure.unwrap_or_default()))?;

@@ -134,7 +134,7 @@ impl Replay {
             }
         }
         note_races_and_rollbacks(journal, &nesting, &mut calls);
-        let around = last.as_deref().map(|last| nesting.around(last).to_vec()).unwrap_or_default();
+        let around = last.as_deref().map_or_default(|last| nesting.around(last).to_vec());
         Self { calls: calls.into_values().collect(), last, around, children, seen }
     }
 }

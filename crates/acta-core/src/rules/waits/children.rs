@@ -131,7 +131,7 @@ fn describe(Link { id, status, found, .. }: &Link) -> String {
         _ => "was deleted",
     };
     let exception = found.as_ref().and_then(|found| found.job.detail.exception.as_ref());
-    let cause = exception.map(|exception| format!(" ({})", exception.message)).unwrap_or_default();
+    let cause = exception.map_or_default(|exception| format!(" ({})", exception.message));
     format!(
         "the child {id} {ending}{cause}; run `orchestrator jobs retry {id}` once that is fixed. A handler that can do \
          without a child must look at the counts or the results of its wait"

@@ -61,7 +61,7 @@ impl Excerpt {
     /// What has not been read counts as missing, so one try finds most of what the question needs.
     fn try_to_resolve(&self, question: &WaitQuestion, now: Timestamp) -> Result<Result<Resolution>, Wanted> {
         let mut resolver = Resolver::new(&self.steps, now);
-        (resolver.excerpt, resolver.keeps_bookmarks) = (Some(self).filter(|_| !self.is_complete), true);
+        (resolver.excerpt, resolver.keeps_bookmarks) = ((!self.is_complete).then_some(self), true);
         let answer = resolver.answer(question);
         resolver.wanted.take().map_or_else(|| Ok(answer.map(|answer| (answer, resolver.unsaved))), Err)
     }

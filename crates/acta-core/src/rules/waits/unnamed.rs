@@ -132,5 +132,5 @@ impl Resolver<'_> {
 }
 
 fn label_of_unnamed(call: &WaitCall) -> String {
-    call.within.last().map(|step| format!("in {}", short(step))).unwrap_or_default()
+    call.within.last().map_or_default(|step| format!("in {}", short(step)))
 }

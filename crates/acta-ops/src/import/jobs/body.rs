@@ -109,7 +109,7 @@ fn read_items(header: &Row, first: Vec<Row>, rest: Rows<'_>, collector: &mut Col
             read = read.and_then(|()| read_item(&row, &columns, collector));
         }
         if read.is_ok() || row.filled().count() >= header.filled().count() {
-            last_item = Some(row.line).filter(|_| read.is_ok() && faults.is_empty());
+            last_item = (read.is_ok() && faults.is_empty()).then_some(row.line);
         }
         match read {
             Err(Fault { message, .. }) if verdict == Verdict::Total => {

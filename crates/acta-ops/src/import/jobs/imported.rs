@@ -68,7 +68,7 @@ impl Imported {
             self.warnings
                 .push(format!("the rows of this report become new items; {option} corrects the failed ones instead"));
         }
-        let keys = mapping.map(|mapping| mapping.columns_of("key")).unwrap_or_default();
+        let keys = mapping.map_or_default(|mapping| mapping.columns_of("key"));
         let is_heading = |column: &&str| self.columns.iter().any(|heading| normalized(heading) == normalized(column));
         if !keys.is_empty() && keys.iter().all(is_heading) && self.jobs.iter().all(|job| job.key.is_none()) {
             let columns = keys.iter().map(|column| format!("{column:?}")).collect::<Vec<_>>().join(" and ");

@@ -136,7 +136,7 @@ impl Survey {
                 self.note_format(row, column, style);
             }
             SEVERAL_NUMBER_CELLS => {
-                for (column, cell) in (column..).zip(data.get(4..).unwrap_or_default().chunks_exact(6)) {
+                for (column, cell) in (column..).zip(data.get(4..).unwrap_or_default().as_chunks::<6>().0) {
                     self.note_format(row, column, number(cell, 0, 2));
                 }
             }

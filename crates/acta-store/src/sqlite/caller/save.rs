@@ -70,7 +70,7 @@ impl Snapshot {
             let statement = if change < 0 { statement!("take_count") } else { statement!("add_count") };
             executor.ask(statement, &[self.ns, codec::counter(tally), change.abs()].map(Cell::Integer)).await?;
         }
-        for (minute, flow) in memory.changed_vitals().map(|(vitals, _)| vitals.minutes).unwrap_or_default() {
+        for (minute, flow) in memory.changed_vitals().map_or_default(|(vitals, _)| vitals.minutes) {
             executor.ask(statement!("add_minute"), &flow_cells(self.ns, minute, flow)).await?;
         }
         for (minute, measures) in memory.take_measures() {

@@ -164,7 +164,7 @@ impl Condition {
 }
 
 fn import_event(import: &Import, now: Timestamp) -> Result<Event> {
-    let sender = import.actor.as_ref().map(|actor| format!(", sent by {actor}")).unwrap_or_default();
+    let sender = import.actor.as_ref().map_or_default(|actor| format!(", sent by {actor}"));
     let detail = format!("{} in {}{sender}: {}.", import.added.of("item"), import.queue.path(), import.counts);
     let title = if import.counts.failed > 0 { "Import finished with failures" } else { "Import finished" };
     let text = as_chat_text(&format!("{title}, {}: {detail}", import.file));

@@ -98,7 +98,7 @@ fn of_long_jobs(queue: &QueueSummary, held: &[JobView], now: Timestamp) -> Optio
     let long: Vec<_> = held.iter().filter(|found| is_long(&found.job.standing)).collect();
     long.iter().max_by_key(|found| age_ms(&found.job.standing)).map(|longest| {
         let (job, count) = (&longest.job.standing, (long.len() as u64).of("job"));
-        let robot = job.claimed_by.as_ref().map(|robot| format!(" on {robot}")).unwrap_or_default();
+        let robot = job.claimed_by.as_ref().map_or_default(|robot| format!(" on {robot}"));
         let detail =
             format!("{count} running for over {threshold}, the longest for {}{robot}.", age_ms(job).duration());
         let alert = Alert::of_queue(AlertKind::LongJob, &queue.namespace, detail);

@@ -168,7 +168,7 @@ impl Queue {
         let names = WorkerNames::read(&self.ledger, Some(&self.namespace), &activity).await?;
         Ok(names.attach(
             &self.namespace,
-            activity.remove(&self.namespace).map(|activity| activity.workers).unwrap_or_default(),
+            activity.remove(&self.namespace).map_or_default(|activity| activity.workers),
             &Troubles::read(&self.ledger, Some(&self.namespace)).await?,
         ))
     }
@@ -228,8 +228,7 @@ impl CallerOps<'_> {
     /// Reads one page of the job-name records. Beyond that page, only the records of live workers are added.
     pub(crate) async fn worker_names(&self, only: Option<Namespace>) -> Result<BTreeMap<String, Vec<Name>>> {
         self.require_own(only.as_slice())?;
-        let page =
-            NAMES.first(&self.ledger, &only.as_ref().map(|queue| key(queue, "")).unwrap_or_default(), BATCH).await?;
+        let page = NAMES.first(&self.ledger, &only.as_ref().map_or_default(|queue| key(queue, "")), BATCH).await?;
         let mut page: BTreeMap<_, _> = page.into_iter().map(|record| (record.key, record.value)).collect();
         let (is_whole, mut names) = (page.len() < BATCH, BTreeMap::new());
         if is_whole && self.reads_all() {

@@ -174,7 +174,7 @@ impl CallerOps<'_> {
             self.remember_file(&import).await?;
         }
         let corrects = request.origins.is_some();
-        let lines = request.file.as_ref().map(SourceFile::lines).unwrap_or_default();
+        let lines = request.file.as_ref().map_or_default(SourceFile::lines);
         let (mut outcome, mut comparison) = match queue.add_file(request).await {
             Err(error) if !error.is_outcome_unknown() => {
                 // If this fails too, the first error says why.

@@ -74,7 +74,7 @@ impl Ledger {
     /// Delivers the failure notices of one queue or of all, a page at a time, until none is left or `time` has passed.
     pub(crate) async fn deliver_failures(&self, only: Option<&Namespace>, time: Duration) -> Result<()> {
         let (mut query, end, mut result) = (RecordQuery::new(RecordKind::Failure, PAGE), Instant::now() + time, Ok(()));
-        query.prefix = only.map(|queue| format!("{queue} ")).unwrap_or_default();
+        query.prefix = only.map_or_default(|queue| format!("{queue} "));
         loop {
             let page = self.store().record_page(query.clone()).await?;
             query.after = page.get(PAGE - 1).map(|last| last.key.clone());

@@ -53,7 +53,7 @@ impl CallerOps<'_> {
                     .await;
             }
         }
-        let named = name.map(|name| format!(" named {name}")).unwrap_or_default();
+        let named = name.map_or_default(|name| format!(" named {name}"));
         Err(Error::conflict(format!("no limit{named} applies to {id}; add one with `orchestrator limits set`")))
     }
 
@@ -66,7 +66,7 @@ impl CallerOps<'_> {
                 self.ledger.store().hold_limit(namespace.clone(), format!("{name}:{}", usage.partition), None).await?;
             }
         }
-        let partition = partition.map(|value| format!(" for {value:?}")).unwrap_or_default();
+        let partition = partition.map_or_default(|value| format!(" for {value:?}"));
         self.ledger.audit(format!("resume limit {name}{partition} on {namespace:#}")).await;
         Ok(())
     }

@@ -161,8 +161,7 @@ impl Limits {
                     let replaced: Vec<_> = theirs.chain(own.map(|own| (&self.0.namespace, own))).collect();
                     limit = completed(&given, &replaced)?;
                 }
-                limit.partitions =
-                    own.filter(|own| own.by == limit.by).map(|own| own.partitions.clone()).unwrap_or_default();
+                limit.partitions = own.filter(|own| own.by == limit.by).map_or_default(|own| own.partitions.clone());
             }
             limit.shared_with = self.joined(own, &joining);
             config.put_limit(limit);

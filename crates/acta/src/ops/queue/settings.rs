@@ -115,13 +115,13 @@ impl Queue {
             if old.is_none_or(|old| (&old.job, &old.by, old.quota) != (&new.job, &new.by, new.quota)) {
                 actions.push(format!("set limit {name} on {queue:#} to {}", json!(new.quota)));
             }
-            if old.map(|old| old.shared_with.as_slice()).unwrap_or_default() != new.shared_with {
+            if old.map_or_default(|old| old.shared_with.as_slice()) != new.shared_with {
                 actions.push(format!(
                     "share limit {name} on {queue:#} with {}",
                     json!(new.shared_with.iter().map(Namespace::path).collect::<Vec<_>>())
                 ));
             }
-            let old = old.map(|old| old.partitions.clone()).unwrap_or_default();
+            let old = old.map_or_default(|old| old.partitions.clone());
             for (value, quota) in new.partitions.iter().filter(|(value, quota)| old.get(*value) != Some(quota)) {
                 actions.push(format!("set limit {name} for {value:?} on {queue:#} to {}", json!(quota)));
             }

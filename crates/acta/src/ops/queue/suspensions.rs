@@ -41,7 +41,7 @@ impl Queue {
         let key = self.namespace.to_string();
         loop {
             let stored = GATES.get(&self.ledger, &key).await?;
-            let (before, read) = stored.map(|stored| (stored.value, Some(stored.version))).unwrap_or_default();
+            let (before, read) = stored.map_or_default(|stored| (stored.value, Some(stored.version)));
             let mut gate = before.clone();
             change(&mut gate)?;
             let expires_at = if gate.is_empty() { Timestamp::MIN } else { Timestamp::MAX };

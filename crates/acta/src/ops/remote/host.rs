@@ -36,7 +36,7 @@ impl Host {
 
     /// Runs a request and returns the encoded response. On an error, send the client its [`refusal`].
     pub async fn answer(&self, rights: Rights<'_>, Request { call, author, chunk }: Request) -> Result<Vec<u8>> {
-        let (user, reason) = author.map(|author| (author.actor, author.reason)).unwrap_or_default();
+        let (user, reason) = author.map_or_default(|author| (author.actor, author.reason));
         // The client can give any user name, so record it with the token's name as a prefix.
         let user = user.map(|user| rights.robot(user)).transpose()?;
         let actor = user.as_ref().map_or(if rights.0.is_some() { rights.name() } else { "" }, Label::as_str);

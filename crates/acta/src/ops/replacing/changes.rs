@@ -179,7 +179,7 @@ impl Correction {
             after: after.map(ToString::to_string),
             kept,
         };
-        let wrong = schema.map(|schema| schema.wrong_members(job.payload())).unwrap_or_default();
+        let wrong = schema.map_or_default(|schema| schema.wrong_members(job.payload()));
         let mut changes = Vec::new();
         for (member, value) in new.iter_mut().filter(|(member, value)| old.get(*member) != Some(*value)) {
             let was = old.get(member).map(|before| text_of(before.as_str()));

@@ -83,7 +83,7 @@ impl Conflict {
 
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let key = self.key.as_ref().map(|key| format!(", key {:?}", key.as_str())).unwrap_or_default();
+        let key = self.key.as_ref().map_or_default(|key| format!(", key {:?}", key.as_str()));
         write!(f, "{}{key}: ", self.place())?;
         for Difference { column, in_file, in_job } in &self.differences {
             let column = if column.is_empty() { "the payload" } else { column };

@@ -317,7 +317,7 @@ impl Queue {
                     items.push((index, skipped(&id, Some(State::Failed), why)));
                 }
                 Fate::Replaces(Target { id, fence, correction, new_key, steps, .. }) => {
-                    let mut restart = steps.map(|steps| steps.0).unwrap_or_default().at_fence(Some(fence));
+                    let mut restart = steps.map_or_default(|steps| steps.0).at_fence(Some(fence));
                     restart.payload = Some(correction.payload);
                     if let Some((_, Some(moved))) = &new_key {
                         self.remember_move(moved).await?;

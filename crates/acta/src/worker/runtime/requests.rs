@@ -187,7 +187,7 @@ impl WorkerLoop {
 
     /// The time until a claim may ask why it is empty; zero if the claim about to be sent may.
     fn reason_in(&mut self, wanted: usize) -> Duration {
-        let left = self.reason_from.map(|from| from.saturating_duration_since(Instant::now())).unwrap_or_default();
+        let left = self.reason_from.map_or_default(|from| from.saturating_duration_since(Instant::now()));
         if left.is_zero() && wanted > 0 {
             self.postpone_reason();
         }

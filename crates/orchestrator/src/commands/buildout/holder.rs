@@ -70,7 +70,7 @@ pub(crate) async fn settle(
     }
     let (id, claims) = (found.id(), ledger.queue_at(&found.namespace).claims());
     let result = claims.settle_one(id, claimant, outcome).await?;
-    let again = result.run_at.map(|at| format!(", next attempt at {at}")).unwrap_or_default();
+    let again = result.run_at.map_or_default(|at| format!(", next attempt at {at}"));
     printer.result(&ItemOutput { id, result }, &format!("{id}: {}{again}", result.state))
 }
 

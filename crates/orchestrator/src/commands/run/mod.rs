@@ -76,7 +76,7 @@ fn print(printer: &Printer, job: &JobView) -> Result<()> {
     }
     let item = job.item();
     let took = item.claimed_at.zip(item.finished_at).map(|(start, end)| end.since_ms(start));
-    let took = took.map(|millis| format!(" in {}", super::show::seconds(millis))).unwrap_or_default();
+    let took = took.map_or_default(|millis| format!(" in {}", super::show::seconds(millis)));
     printer.line(&format!("{} {}{took}", item.status, item.id))?;
     if let Some(output) = &item.output {
         printer.line(&format!("output {output}"))?;

@@ -88,7 +88,7 @@ impl MailServer {
 
     fn connect(&self) -> Result<SmtpConnection, Failure> {
         let (address, own_name) = ((self.host.as_str(), self.port), ClientId::default());
-        let tls = Some(&self.tls).filter(|_| self.security == MailSecurity::Tls);
+        let tls = (self.security == MailSecurity::Tls).then_some(&self.tls);
         let mut connection = SmtpConnection::connect(address, Some(TIMEOUT), &own_name, tls, None).map_err(failed)?;
         if self.security == MailSecurity::Starttls {
             connection.starttls(&self.tls, &own_name).map_err(failed)?;

@@ -178,8 +178,8 @@ impl<'a> Reporter<'a> {
             return self.printer.json_news(&line);
         }
         let (id, took) = (&ticket.id, super::super::show::seconds(took_ms));
-        let again = run_at.map(|at| format!(", next attempt at {at}")).unwrap_or_default();
-        let why = message.map(|message| format!(": {message}")).unwrap_or_default();
+        let again = run_at.map_or_default(|at| format!(", next attempt at {at}"));
+        let why = message.map_or_default(|message| format!(": {message}"));
         self.printer.news(&format!("{at} {outcome} {id} {name} in {took}{again}{why}"));
         Ok(())
     }

@@ -111,7 +111,7 @@ impl Fixture {
             .env("ORCHESTRATOR_ROOT", self.path().join("root"))
             .env("USER", "operator")
             .env("TS_QUEUE_PROVIDER", self.provider)
-            .env("DATABASE_URL", self.database.as_ref().map(Database::url).unwrap_or_default())
+            .env("DATABASE_URL", self.database.as_ref().map_or_default(Database::url))
             .env_remove("ACTA_FAILPOINT")
             .env_remove("ORCHESTRATOR_SERVER")
             .env_remove("ACTA_URL")

@@ -96,7 +96,7 @@ fn both_interfaces_write_the_same_audit_log() {
         for _ in 0..3 {
             let page = server.ok(&format!("GET /audit?limit=4{cursor}"), "");
             actions.extend(each(&page, "action").into_iter().map(String::from));
-            cursor = page["next"].as_str().map(|next| format!("&cursor={next}")).unwrap_or_default();
+            cursor = page["next"].as_str().map_or_default(|next| format!("&cursor={next}"));
         }
         assert_eq!((cursor.as_str(), actions[5].as_str()), ("", "pause transactions/t"), "{actions:?}");
         assert_eq!(actions[..6], actions[6..], "{}", fixture.provider());

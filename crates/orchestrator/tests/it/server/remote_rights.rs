@@ -31,7 +31,7 @@ impl Office {
         let headers = [("content-type", MEDIA_TYPE), ("authorization", &format!("Bearer {}", self.robot.token))];
         let answer = self.server.send("POST /remote/1", &headers, &format!("{}{chunk}", json!([call, null])));
         assert!(answer.json.is_object(), "{answer:?}");
-        answer.json.get("error").map(Value::to_string).unwrap_or_default()
+        answer.json.get("error").map_or_default(Value::to_string)
     }
 
     fn upload(&self, file: usize, step: &Value, chunk: &str) -> String {
