@@ -1,6 +1,6 @@
 //! Correcting a job, resuming it, and marking it as handled. Also repeatable signals.
 
-use super::Claimant;
+use super::{Action, Claimant, Operation};
 use crate::value::{JobId, Json, Label, Name, Namespace, State, Timestamp};
 
 /// How to restart a job. The default changes nothing, so the job resumes after its saved steps.
@@ -63,10 +63,13 @@ impl Restart {
     }
 }
 
-/// An operator action on a job that [`Action`](super::Action) does not cover.
+/// A change to one job, other than by its settlement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Amendment {
+    /// An operator's plain action.
+    #[doc(hidden)]
+    Act(Action),
     /// Restarts a failed or cancelled job.
     Restart(Restart),
     /// Sends a signal, unless one was sent to the job under the same key.
@@ -150,7 +153,8 @@ impl Amendment {
     /// Whether the amendment applies to a job in this state. It may still be rejected for other reasons.
     pub fn applies_to(&self, state: State) -> bool {
         match self {
-            Self::Restart(_) => super::Action::Restart.applies_to(state),
+            Self::Act(action) => action.applies_to(state),
+            Self::Restart(_) => Action::Restart.applies_to(state),
             Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
             Self::CollectSignal { .. } | Self::ReleaseUnstarted { .. } | Self::HolderDied { .. } => state.is_held(),
             Self::Reinstate => state == State::Cancelled,
@@ -160,6 +164,11 @@ impl Amendment {
             Self::Handle | Self::Reopen => state == State::Failed,
             Self::Edit { .. } | Self::EditWithKey { .. } => !state.is_final() && !state.is_held(),
         }
+    }
+
+    /// Whether it restarts its job.
+    pub fn is_restart(&self) -> bool {
+        matches!(self, Self::Restart(_) | Self::Act(Action::Restart))
     }
 
     /// The payload that the amendment gives its job.
@@ -185,7 +194,6 @@ impl Amendment {
 
 /// Amendments to jobs of one queue.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Amendments {
     /// The queue.
     pub namespace: Namespace,
@@ -193,7 +201,7 @@ pub struct Amendments {
     pub jobs: Vec<(JobId, Amendment)>,
     /// The actor to record.
     pub actor: Option<Label>,
-    /// The reason for a correction, or the note on a handled failure.
+    /// The reason to record, or the note on a handled failure.
     pub reason: Option<String>,
 }
 
@@ -201,5 +209,17 @@ impl Amendments {
     /// Amendments without an actor or a reason.
     pub fn new(namespace: Namespace, jobs: Vec<(JobId, Amendment)>) -> Self {
         Self { namespace, jobs, actor: None, reason: None }
+    }
+
+    /// Whether any of the amendments passes a test.
+    pub fn any(&self, test: impl Fn(&Amendment) -> bool) -> bool {
+        self.jobs.iter().any(|(_, amendment)| test(amendment))
+    }
+}
+
+impl From<Operation> for Amendments {
+    fn from(Operation { namespace, ids, action, actor, reason }: Operation) -> Self {
+        let jobs = ids.into_iter().map(|id| (id, Amendment::Act(action.clone()))).collect();
+        Self { namespace, jobs, actor, reason }
     }
 }

@@ -1,6 +1,8 @@
-//! Shorthands for the calls of a [`Store`] that concern one job or one key.
+//! Shorthands for the calls of a [`Store`] in their simplest forms.
 
-use super::{Claim, ClaimAnswer, ClaimOptions, Found, Life, LifeParts, LinkPage, LinkQuery, Store};
+use super::{
+    Claim, ClaimAnswer, ClaimOptions, Found, Life, LifeParts, LinkPage, LinkQuery, Operated, Operation, Store,
+};
 use crate::model::{ChildCounts, Entry};
 use crate::value::{Error, JobId, Json, Label, Namespace, Result, if_found};
 
@@ -9,6 +11,11 @@ pub trait StoreExt: Store {
     /// Claims with the default options, and settles nothing.
     fn claim(&self, claim: Claim) -> impl Future<Output = Result<ClaimAnswer>> + Send {
         async { Ok(self.exchange(None, claim, ClaimOptions::default()).await?.1) }
+    }
+
+    /// Applies the same action to each job.
+    fn operate(&self, operation: Operation) -> impl Future<Output = Result<Vec<Result<Operated>>>> + Send {
+        self.amend(operation.into())
     }
 
     /// Loads a whole job.

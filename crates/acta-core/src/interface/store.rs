@@ -82,13 +82,10 @@ forwardable!(
 
         // Operating.
 
-        /// Applies an operator action to each job. Returns one result per job, in order.
+        /// Applies each amendment to its job. Returns one result per job, in order.
         ///
         /// So that other writers get a turn, a store may commit the jobs in parts. If a later part fails, its error is
         /// the result of all remaining jobs.
-        async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>>;
-
-        /// Like [`Store::operate`]: corrects jobs, or marks them as handled or open.
         async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>>;
 
         /// Pauses or resumes a namespace or a lane.

@@ -1,9 +1,9 @@
 //! What an operator does about a wrong or failed job: edit it, restart it, or mark it as handled.
 
 use super::journal::Cut;
-use super::operate::{check_reason, refused};
+use super::operate::refused;
 use super::{Rows, Rules};
-use crate::interface::{Action, Amendment, Amendments, Operated, Operation, Restart};
+use crate::interface::{Action, Amendment, Amendments, Operated, Restart};
 use crate::model::{
     Detail, EntryTimes, Event, EventKind, Exception, Facts, FailureKind, Handled, Identity, Interruptions, Job,
     JobState, KeyRecord,
@@ -29,48 +29,31 @@ fn check_stays_encrypted(identity: &Identity, job: &JobState, payload: &Json) ->
 }
 
 impl<R: Rows> Rules<'_, R> {
-    /// Applies each amendment. Returns one result per job, in order.
-    pub fn amend(&mut self, amendments: &Amendments) -> Result<Vec<Result<Operated>>> {
-        self.amend_while(amendments, &|| true)
-    }
-
-    /// Like [`Rules::amend`], but leaves out the remaining jobs once `has_time` returns false.
-    pub fn amend_while(
-        &mut self,
-        amendments: &Amendments,
-        has_time: &dyn Fn() -> bool,
-    ) -> Result<Vec<Result<Operated>>> {
-        check_reason(amendments.reason.as_deref())?;
-        self.on_each(
-            &amendments.jobs,
-            |(id, _)| id,
-            has_time,
-            |rules, (id, amendment)| match amendment {
-                Amendment::Restart(restart) => rules.restart_as(id, restart, amendments),
-                Amendment::SignalOnce { name, payload, key } => rules.signal_once(id, (name, payload), key, amendments),
-                Amendment::CollectSignal { claimant, name, until } => rules.collect_signal(id, claimant, name, *until),
-                Amendment::ReleaseUnstarted { claimant } => rules.release_unstarted(id, claimant),
-                Amendment::HolderDied { holder } => rules.take_from_dead(id, *holder),
-                Amendment::Edit { payload, fence } => rules.edit(id, payload, *fence, None, amendments),
-                Amendment::EditWithKey { payload, fence, key } => {
-                    rules.edit(id, payload, *fence, Some(key), amendments)
-                }
-                Amendment::CancelUnclaimed => rules.cancel_unclaimed(id, amendments),
-                Amendment::Withdraw => rules.withdraw(id, amendments),
-                Amendment::FinishWithdrawal => rules.finish_withdrawal(id, amendments),
-                Amendment::Adopt => rules.adopt_row(id),
-                Amendment::Reinstate => rules.reinstate(id),
-                Amendment::ForgetPartition => rules.forget_partition(id),
-                Amendment::Erase => rules.erase(id),
-                Amendment::CheckErase => rules.erasable(id).map(|(_, job, _)| Operated {
-                    state: job.state,
-                    changed: false,
-                    cancel_requested: false,
-                }),
-                Amendment::Handle => rules.set_handled(id, true, amendments),
-                Amendment::Reopen => rules.set_handled(id, false, amendments),
-            },
-        )
+    pub(super) fn amend_job(&mut self, id: &JobId, amendment: &Amendment, by: &Amendments) -> Result<Operated> {
+        match amendment {
+            Amendment::Act(action) => self.act(id, action, by),
+            Amendment::Restart(restart) => self.restart_as(id, restart, by),
+            Amendment::SignalOnce { name, payload, key } => self.signal_once(id, (name, payload), key, by),
+            Amendment::CollectSignal { claimant, name, until } => self.collect_signal(id, claimant, name, *until),
+            Amendment::ReleaseUnstarted { claimant } => self.release_unstarted(id, claimant),
+            Amendment::HolderDied { holder } => self.take_from_dead(id, *holder),
+            Amendment::Edit { payload, fence } => self.edit(id, payload, *fence, None, by),
+            Amendment::EditWithKey { payload, fence, key } => self.edit(id, payload, *fence, Some(key), by),
+            Amendment::CancelUnclaimed => self.cancel_unclaimed(id, by),
+            Amendment::Withdraw => self.withdraw(id, by),
+            Amendment::FinishWithdrawal => self.finish_withdrawal(id, by),
+            Amendment::Adopt => self.adopt_row(id),
+            Amendment::Reinstate => self.reinstate(id),
+            Amendment::ForgetPartition => self.forget_partition(id),
+            Amendment::Erase => self.erase(id),
+            Amendment::CheckErase => self.erasable(id).map(|(_, job, _)| Operated {
+                state: job.state,
+                changed: false,
+                cancel_requested: false,
+            }),
+            Amendment::Handle => self.set_handled(id, true, by),
+            Amendment::Reopen => self.set_handled(id, false, by),
+        }
     }
 
     fn edit(
@@ -133,14 +116,7 @@ impl<R: Rows> Rules<'_, R> {
         if job.state.is_held() {
             return Err(refused(id, &job, "a robot is working on it"));
         }
-        let operation = Operation {
-            namespace: by.namespace.clone(),
-            ids: Vec::new(),
-            action: Action::Cancel { force: false },
-            actor: by.actor.clone(),
-            reason: by.reason.clone(),
-        };
-        self.act(id, &operation)
+        self.act(id, &Action::Cancel { force: false }, by)
     }
 
     fn restart_as(&mut self, id: &JobId, restart: &Restart, by: &Amendments) -> Result<Operated> {

@@ -1,7 +1,7 @@
 //! Operator actions on jobs.
 
 use super::{Rows, Rules};
-use crate::interface::{Action, Operated, Operation, Restart};
+use crate::interface::{Action, Amendments, Operated, Restart};
 use crate::model::{
     Entry, EntryTimes, Event, EventKind, Exception, Facts, FailureKind, JobState, MAX_PER_CALL, check_priority,
     transition, waits,
@@ -35,36 +35,18 @@ pub(super) struct Places {
 }
 
 impl<R: Rows> Rules<'_, R> {
-    /// Applies an operator action to each job. Returns one result per job, in order.
-    pub fn operate(&mut self, operation: &Operation) -> Result<Vec<Result<Operated>>> {
-        self.operate_while(operation, &|| true)
-    }
-
-    /// Like [`Rules::operate`], but leaves out the remaining jobs once `has_time` returns false.
-    pub fn operate_while(
-        &mut self,
-        operation: &Operation,
-        has_time: &dyn Fn() -> bool,
-    ) -> Result<Vec<Result<Operated>>> {
-        check_reason(operation.reason.as_deref())?;
-        self.on_each(&operation.ids, |id| id, has_time, |rules, id| rules.act(id, operation))
-    }
-
-    /// Applies `act` to the job of each request. An error that concerns only one job is that job's result.
-    pub(super) fn on_each<T>(
-        &mut self,
-        requests: &[T],
-        id_of: fn(&T) -> &JobId,
-        has_time: &dyn Fn() -> bool,
-        act: impl Fn(&mut Self, &T) -> Result<Operated>,
-    ) -> Result<Vec<Result<Operated>>> {
-        crate::value::check_size("number of jobs", requests.len(), MAX_PER_CALL)?;
-        self.rows.prefetch(&mut requests.iter().map(id_of))?;
+    /// Applies each amendment, and returns one result per job, in order. An error that concerns only one job is that
+    /// job's result. The remaining jobs are left out once `has_time` returns false.
+    pub fn amend(&mut self, amendments: &Amendments, has_time: &dyn Fn() -> bool) -> Result<Vec<Result<Operated>>> {
+        let jobs = &amendments.jobs;
+        check_reason(amendments.reason.as_deref())?;
+        crate::value::check_size("number of jobs", jobs.len(), MAX_PER_CALL)?;
+        self.rows.prefetch(&mut jobs.iter().map(|(id, _)| id))?;
         self.places = Places::default();
-        let mut answers = Vec::with_capacity(requests.len());
-        for request in requests {
-            self.places.wanted = requests.len() - answers.len();
-            match act(self, request) {
+        let mut answers = Vec::with_capacity(jobs.len());
+        for (id, amendment) in jobs {
+            self.places.wanted = jobs.len() - answers.len();
+            match self.amend_job(id, amendment, amendments) {
                 Err(error) if !error.is_job_specific() => return Err(error),
                 answer => answers.push(answer),
             }
@@ -83,39 +65,39 @@ impl<R: Rows> Rules<'_, R> {
         self.places.spare.next().map_or_else(|| self.rows.next_number(), Ok)
     }
 
-    pub(super) fn act(&mut self, id: &JobId, operation: &Operation) -> Result<Operated> {
+    pub(super) fn act(&mut self, id: &JobId, action: &Action, by: &Amendments) -> Result<Operated> {
         let (row, mut job_state) = self.find(id)?;
         let before = job_state.clone();
-        match &operation.action {
+        match action {
             Action::Cancel { .. } if job_state.state == State::Cancelled => {
-                let changed = self.confirm_cancellation(row, &mut job_state, operation)?;
+                let changed = self.confirm_cancellation(row, &mut job_state, by)?;
                 return Ok(Operated { state: State::Cancelled, changed, cancel_requested: false });
             }
-            Action::Cancel { force } => self.cancel(id, row, &mut job_state, *force, operation)?,
+            Action::Cancel { force } => self.cancel(id, row, &mut job_state, *force, by)?,
             Action::Skip if job_state.holds_lane() => {
-                self.release_lane(row, &mut job_state, (operation.actor.clone(), operation.reason.clone()))?;
+                self.release_lane(row, &mut job_state, (by.actor.clone(), by.reason.clone()))?;
             }
             Action::Skip => {
                 let is_head = job_state.lane.is_some() && job_state.state.is_head();
                 if !is_head {
                     return Err(refused(id, &job_state, "it is not the head of a lane"));
                 }
-                self.cancel(id, row, &mut job_state, false, operation)?;
+                self.cancel(id, row, &mut job_state, false, by)?;
             }
             Action::Pause if job_state.paused => {}
-            Action::Pause => self.mark(id, row, &mut job_state, Event::Pause, EventKind::Paused, operation)?,
+            Action::Pause => self.mark(id, row, &mut job_state, Event::Pause, EventKind::Paused, by)?,
             Action::Resume if !job_state.paused && !job_state.state.is_final() => {
                 // Reindexing repairs a stranded waiter and missing links.
                 if job_state.has_detail || job_state.fence > 0 {
                     self.rows.links().index(row..=row, None)?;
                 }
             }
-            Action::Resume => self.mark(id, row, &mut job_state, Event::Resume, EventKind::Resumed, operation)?,
+            Action::Resume => self.mark(id, row, &mut job_state, Event::Resume, EventKind::Resumed, by)?,
             Action::Reprioritise(priority) => {
                 check_priority(self.rows.queue().namespace.family(), *priority)?;
                 let facts = Facts { priority: *priority, ..Facts::at(self.now) };
                 self.try_advance(id, row, &mut job_state, Event::Reprioritise, &facts)?;
-                self.note(row, EventKind::Reprioritised, |entry| sign(entry, operation))?;
+                self.note(row, EventKind::Reprioritised, |entry| sign(entry, by))?;
             }
             Action::Postpone(until) => {
                 let run_at = Some(*until).filter(|&at| at > self.now);
@@ -124,14 +106,14 @@ impl<R: Rows> Rules<'_, R> {
                 }
                 self.end_sleep(row, &job_state)?;
                 self.note_timed(row, EventKind::Postponed, EntryTimes::before(&before), |entry| {
-                    sign(entry, operation);
+                    sign(entry, by);
                     entry.run_at = run_at;
                 })?;
             }
             Action::Restart => {
                 self.restart(id, row, &mut job_state, &Restart::default())?;
                 self.note_timed(row, EventKind::Restarted, EntryTimes::before(&before), |entry| {
-                    sign(entry, operation);
+                    sign(entry, by);
                 })?;
             }
             Action::Signal { name, .. } if waits::is_reserved(name.as_str()) => {
@@ -152,7 +134,7 @@ impl<R: Rows> Rules<'_, R> {
                     self.rows.push_signal(row, name, payload)?;
                 }
                 self.note(row, EventKind::Signalled, |entry| {
-                    sign(entry, operation);
+                    sign(entry, by);
                     entry.reason.get_or_insert_with(|| name.to_string());
                 })?;
                 return Ok(Operated {
@@ -168,14 +150,7 @@ impl<R: Rows> Rules<'_, R> {
 
     /// Cancels an unclaimed job immediately. For a claimed job, asks its holder to stop, unless `force` is set. An expired
     /// lease makes no difference, because its holder may be working through an outage.
-    fn cancel(
-        &mut self,
-        id: &JobId,
-        row: u64,
-        job_state: &mut JobState,
-        force: bool,
-        operation: &Operation,
-    ) -> Result<()> {
+    fn cancel(&mut self, id: &JobId, row: u64, job_state: &mut JobState, force: bool, by: &Amendments) -> Result<()> {
         let event = match job_state.state {
             State::Blocked | State::Ready | State::Scheduled | State::Waiting => Event::Cancel,
             State::Claimed | State::Running if force => Event::ForceCancel,
@@ -187,22 +162,22 @@ impl<R: Rows> Rules<'_, R> {
             }
         };
         if event == Event::RequestCancel {
-            return self.mark(id, row, job_state, event, EventKind::CancelRequested, operation);
+            return self.mark(id, row, job_state, event, EventKind::CancelRequested, by);
         }
         self.change_detail(row, job_state, |detail| {
-            (detail.exception, detail.wait) = (Some(cancellation(operation)), None);
+            (detail.exception, detail.wait) = (Some(cancellation(by)), None);
         })?;
-        self.mark(id, row, job_state, event, EventKind::Cancelled, operation)
+        self.mark(id, row, job_state, event, EventKind::Cancelled, by)
     }
 
     /// Turns a cancellation for a failed dependency into the operator's own, so that alerts and retries ignore the job.
     /// Returns whether the job had been cancelled for that reason.
-    fn confirm_cancellation(&mut self, row: u64, job_state: &mut JobState, operation: &Operation) -> Result<bool> {
+    fn confirm_cancellation(&mut self, row: u64, job_state: &mut JobState, by: &Amendments) -> Result<bool> {
         if !self.rows.detail(row)?.is_cancelled_by_dependency() {
             return Ok(false);
         }
-        self.change_detail(row, job_state, |detail| detail.exception = Some(cancellation(operation)))?;
-        self.note(row, EventKind::Cancelled, |entry| sign(entry, operation)).map(|()| true)
+        self.change_detail(row, job_state, |detail| detail.exception = Some(cancellation(by)))?;
+        self.note(row, EventKind::Cancelled, |entry| sign(entry, by)).map(|()| true)
     }
 
     fn mark(
@@ -212,14 +187,14 @@ impl<R: Rows> Rules<'_, R> {
         job_state: &mut JobState,
         event: Event,
         event_kind: EventKind,
-        operation: &Operation,
+        by: &Amendments,
     ) -> Result<()> {
         let fence = job_state.state.is_held().then_some(job_state.fence);
         let ends_claim = fence.is_some() && event_kind == EventKind::Cancelled;
         let times = if ends_claim { EntryTimes::before(job_state) } else { EntryTimes::default() };
         self.try_advance(id, row, job_state, event, &Facts::at(self.now))?;
         self.note_timed(row, event_kind, times, |entry| {
-            sign(entry, operation);
+            sign(entry, by);
             entry.fence = fence;
         })
     }
@@ -239,8 +214,8 @@ impl<R: Rows> Rules<'_, R> {
     }
 }
 
-fn cancellation(operation: &Operation) -> Exception {
-    let message = operation.reason.as_ref().map_or_else(|| "cancelled".into(), |reason| format!("cancelled: {reason}"));
+fn cancellation(by: &Amendments) -> Exception {
+    let message = by.reason.as_ref().map_or_else(|| "cancelled".into(), |reason| format!("cancelled: {reason}"));
     Exception { kind: FailureKind::System, message, code: Some("cancelled".into()), details: None, step: None }
 }
 
@@ -264,7 +239,7 @@ pub(super) fn refused(id: &JobId, job_state: &JobState, why: &str) -> Error {
     Error::Refused { id: id.clone(), state: job_state.state, why: why.into() }
 }
 
-fn sign(entry: &mut Entry, operation: &Operation) {
-    entry.actor.clone_from(&operation.actor);
-    entry.reason.clone_from(&operation.reason);
+fn sign(entry: &mut Entry, by: &Amendments) {
+    entry.actor.clone_from(&by.actor);
+    entry.reason.clone_from(&by.reason);
 }

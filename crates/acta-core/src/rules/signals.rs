@@ -2,7 +2,7 @@
 
 use super::operate::refused;
 use super::{Rows, Rules};
-use crate::interface::{Action, Amendments, Claimant, Delivered, Operated, Operation};
+use crate::interface::{Action, Amendments, Claimant, Delivered, Operated};
 use crate::model::steps::{StepKind, StepName};
 use crate::model::{JobState, KeyRecord, StepTimes, request_key, waits};
 use crate::rules::deliver::delivery_record;
@@ -94,7 +94,7 @@ impl<R: Rows> Rules<'_, R> {
         id: &JobId,
         (name, payload): (&Name, &Json),
         key: &Label,
-        Amendments { namespace, actor, reason, .. }: &Amendments,
+        by: &Amendments,
     ) -> Result<Operated> {
         let (_, job) = self.find(id)?;
         let (key, digest) =
@@ -105,9 +105,7 @@ impl<R: Rows> Rules<'_, R> {
             }
             return Ok(Operated { state: job.state, changed: false, cancel_requested: job.cancel_requested });
         }
-        let (action, (actor, reason)) =
-            (Action::Signal { name: name.clone(), payload: payload.clone() }, (actor.clone(), reason.clone()));
-        let done = self.act(id, &Operation { namespace: namespace.clone(), ids: Vec::new(), action, actor, reason })?;
+        let done = self.act(id, &Action::Signal { name: name.clone(), payload: payload.clone() }, by)?;
         let sent = Delivered::Now { id: id.clone(), created: true, state: done.state };
         if let Some(record) = delivery_record(&*self.policy()?, &key, &sent, self.now) {
             self.rows.save_key(&key, &KeyRecord { digest, ..record })?;

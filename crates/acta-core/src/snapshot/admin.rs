@@ -68,7 +68,9 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     pub(super) fn amend(&mut self, amendments: &Amendments) -> Result<Vec<Result<Operated>>> {
         let mut loaded = self.load(&amendments.namespace)?;
         loaded.common().openness.check(self.keeper.place())?;
-        self.introduce(&mut loaded, true)?;
+        let needs_other_queues =
+            |amendment: &Amendment| amendment.is_restart() || !matches!(amendment, Amendment::Act(_));
+        self.introduce(&mut loaded, amendments.any(needs_other_queues))?;
         // Delete logs first, so that a crash leaves no log without a job.
         for (id, _) in amendments.jobs.iter().filter(|(_, amendment)| *amendment == Amendment::Erase) {
             if Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()).erasable(id).is_ok() {
@@ -76,7 +78,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
                 self.doubt_files(id)?;
             }
         }
-        self.run(loaded, false, |rules| rules.amend(amendments))
+        self.run(loaded, false, |rules| rules.amend(amendments, &|| true))
     }
 
     pub(super) fn delete_queue(&mut self, namespace: &Namespace, force: bool) -> Result<()> {

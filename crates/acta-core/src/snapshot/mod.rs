@@ -17,8 +17,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::interface::{
-    Beat, Changes, Common, Contents, Finding, Found, Heartbeats, Hold, JobQuery, LaneFilter, Life, LifeParts, Operated,
-    Operation, Overview, Page, QueueFilter, Report, Reported, SettleAnswer, Wave, page_bytes,
+    Beat, Changes, Common, Contents, Finding, Found, Heartbeats, Hold, JobQuery, LaneFilter, Life, LifeParts, Overview,
+    Page, QueueFilter, Report, Reported, SettleAnswer, Wave, page_bytes,
 };
 use crate::memory::MemoryQueue;
 use crate::model::{
@@ -258,13 +258,6 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     /// [`crate::Store::report`].
     pub fn report(&mut self, report: &Report, ran: Option<Period>) -> Result<Reported> {
         self.on(&report.namespace, |rules| rules.report(report, ran))
-    }
-
-    /// [`crate::Store::operate`].
-    pub fn operate(&mut self, operation: &Operation) -> Result<Vec<Result<Operated>>> {
-        self.on_linked(&operation.namespace, (false, operation.action == crate::interface::Action::Restart), |rules| {
-            rules.operate(operation)
-        })
     }
 
     /// [`crate::Store::hold`].

@@ -78,10 +78,6 @@ impl<S: Shared> Store for S {
         self.run(Access::Change, move |store| store.report(&report, ran)).await
     }
 
-    async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        change(self, move |store| store.operate(&operation)).await
-    }
-
     async fn hold(&self, hold: Hold) -> Result<()> {
         change(self, move |store| store.hold(&hold)).await
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use acta_core::interface::{Action, Amendment, Hold, Operated};
+use acta_core::interface::{Amendment, Amendments, Hold, Operated};
 use acta_core::model::sharing::{Change, Plan};
 use acta_core::model::{Queue, join_config, sharing, split_config, unknown};
 use acta_core::{Clock, Definition, Error, Format, Namespace, QueueConfig, Result, Rules, SystemClock};
@@ -16,7 +16,7 @@ use super::migrate::raise_format;
 use super::rows::PgRows;
 use super::session::{NamespaceNumber, Session, definition, params, statement};
 use super::transaction::{ROW_BY_ROW, existing, with_context, with_rules};
-use crate::bulk::Bulk;
+use crate::bulk;
 
 /// Counts attempts to lock the whole ledger. All writers, even heartbeats, queue behind such a request, so it waits in
 /// several attempts whose timeouts grow until they outlast ordinary transactions.
@@ -30,17 +30,17 @@ impl Attempts {
 }
 
 impl PostgresStore {
-    pub(super) async fn operate_on(&self, bulk: &Bulk) -> Result<Vec<Result<Operated>>> {
+    pub(super) async fn amend_jobs(&self, amendments: &Amendments) -> Result<Vec<Result<Operated>>> {
         /// How many jobs one transaction locks, with their keys and lanes.
         const MAX_LOCKED: usize = 250;
-        bulk.in_parts(MAX_LOCKED, |part| self.operate_on_part(Arc::new(part))).await
+        bulk::in_parts(amendments, MAX_LOCKED, |part| self.amend_part(Arc::new(part))).await
     }
 
-    async fn operate_on_part(&self, part: Arc<Bulk>) -> Result<Vec<Result<Operated>>> {
+    async fn amend_part(&self, part: Arc<Amendments>) -> Result<Vec<Result<Operated>>> {
         loop {
             let (work, clock) = (Arc::clone(&part), self.clock.clone());
-            if let Some(done) = self.write(move |session| operate(session, clock.as_deref(), &work)).await? {
-                self.notifier.notify(part.namespace());
+            if let Some(done) = self.write(move |session| amend(session, clock.as_deref(), &work)).await? {
+                self.notifier.notify(&part.namespace);
                 return Ok(done);
             }
         }
@@ -82,27 +82,19 @@ impl PostgresStore {
     }
 }
 
-/// Whether the action restarts or edits jobs, and so may write their deduplication keys.
-fn writes_keys(bulk: &Bulk) -> bool {
-    match bulk {
-        Bulk::Operate(operation) => operation.action == Action::Restart,
-        Bulk::Amend(amendments) => amendments.jobs.iter().any(|(_, amendment)| {
-            use Amendment::{Erase, FinishWithdrawal, Restart, Withdraw};
-            amendment.payload().is_some() || matches!(amendment, Restart(_) | Erase | Withdraw | FinishWithdrawal)
-        }),
-    }
+/// Whether the amendment may write the deduplication key of its job.
+fn writes_key(amendment: &Amendment) -> bool {
+    use Amendment::{Erase, FinishWithdrawal, Withdraw};
+    amendment.payload().is_some() || amendment.is_restart() || matches!(amendment, Erase | Withdraw | FinishWithdrawal)
 }
 
 /// Returns `None` if the transaction only attached pending jobs to the lanes; call again.
-fn operate(session: &Session, clock: Option<&dyn Clock>, bulk: &Bulk) -> Result<Option<Vec<Result<Operated>>>> {
-    let (namespace, given) = (bulk.namespace(), clock.map(|clock| clock.now().as_millis()));
+fn amend(session: &Session, clock: Option<&dyn Clock>, part: &Amendments) -> Result<Option<Vec<Result<Operated>>>> {
+    let (namespace, given) = (&part.namespace, clock.map(|clock| clock.now().as_millis()));
     let (rows, ids): (Vec<_>, Vec<_>) =
-        bulk.ids().into_iter().map(|id| (id.row().map(u64::cast_signed), id.as_str())).unzip();
-    let (path, writes_keys) = (namespace.to_string(), writes_keys(bulk));
-    let new_keys: Vec<_> = match bulk {
-        Bulk::Amend(all) => all.jobs.iter().filter_map(|(_, amendment)| Some(amendment.key()?.as_str())).collect(),
-        Bulk::Operate(_) => Vec::new(),
-    };
+        part.jobs.iter().map(|(id, _)| (id.row().map(u64::cast_signed), id.as_str())).unzip();
+    let (path, writes_keys) = (namespace.to_string(), part.any(writes_key));
+    let new_keys: Vec<_> = part.jobs.iter().filter_map(|(_, amendment)| Some(amendment.key()?.as_str())).collect();
     let jobs: &[Param<'_>] = params![
         path => TEXT, rows => INT8_ARRAY, ids => TEXT_ARRAY, writes_keys => BOOL, given => INT8, new_keys => TEXT_ARRAY,
     ];
@@ -113,24 +105,20 @@ fn operate(session: &Session, clock: Option<&dyn Clock>, bulk: &Bulk) -> Result<
     let ns: NamespaceNumber = get(&context, 0)?;
     let mut done = None;
     if get(locked, 0)? {
-        if any_amendment(bulk, |amendment| matches!(amendment, Amendment::ReleaseUnstarted { .. })) {
+        if part.any(|amendment| matches!(amendment, Amendment::ReleaseUnstarted { .. })) {
             // After the jobs, as in a settle that also claims.
             super::limits::lock(session, ns, namespace)?;
         }
-        let act = |rules: &mut Rules<'_, PgRows<'_>>| bulk.apply(rules, clock.unwrap_or(&SystemClock));
+        let act = |rules: &mut Rules<'_, PgRows<'_>>| bulk::apply(part, rules, clock.unwrap_or(&SystemClock));
         done = with_context(session, clock, namespace, Some(context), act)?;
     }
     session.defer(statement!("let_go"), &jobs[..3])?;
-    if !new_keys.is_empty() || any_amendment(bulk, |amendment| *amendment == Amendment::Erase) {
+    if !new_keys.is_empty() || part.any(|amendment| *amendment == Amendment::Erase) {
         let (keys, lanes): (Option<Vec<&str>>, Option<Vec<&str>>) = (get(locked, 1)?, get(locked, 2)?);
         let keys = [keys.unwrap_or_default(), new_keys].concat();
         session.defer(statement!("let_go_of_named"), params![ns => INT4, keys => TEXT_ARRAY, lanes => TEXT_ARRAY])?;
     }
     Ok(done)
-}
-
-fn any_amendment(bulk: &Bulk, is_wanted: impl Fn(&Amendment) -> bool) -> bool {
-    matches!(bulk, Bulk::Amend(all) if all.jobs.iter().any(|(_, amendment)| is_wanted(amendment)))
 }
 
 pub(super) fn config(session: &Session, namespace: &Namespace) -> Result<QueueConfig> {

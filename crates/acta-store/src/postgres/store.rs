@@ -6,7 +6,7 @@ use acta_core::interface::parts::{PartReceiver, PartSender};
 use acta_core::interface::{
     Amendments, Beat, Claim, ClaimOptions, Common, Contact, Delivered, Enqueued, FailurePage, FileWrite, Finding,
     Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery,
-    Mark, Operated, Operation, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
+    Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
     SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, TransactionStatus, Wave,
 };
 use acta_core::model::{ChildCounts, Diagnosis, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Trend};
@@ -20,7 +20,6 @@ use super::{
     PostgresStore, admin, attachments, claim, codec, connection, deliver, life, limits, links, list, logs, transaction,
     transfer,
 };
-use crate::bulk::Bulk;
 
 #[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
 #[async_trait]
@@ -46,10 +45,6 @@ impl Store for PostgresStore {
 
     async fn report(&self, report: Report, ran: Option<Period>) -> Result<Reported> {
         self.report_on(report, ran).await
-    }
-
-    async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        self.operate_on(&Bulk::Operate(operation)).await
     }
 
     async fn hold(&self, hold: Hold) -> Result<()> {
@@ -263,7 +258,7 @@ impl Store for PostgresStore {
     }
 
     async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        let answers = self.operate_on(&Bulk::Amend(amendments.clone())).await?;
+        let answers = self.amend_jobs(&amendments).await?;
         self.log_files.erase(&amendments, &answers).await;
         Ok(answers)
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use acta_core::interface::Amendments;
 use acta_core::interface::Operated;
 use acta_core::model::sharing::Change;
 use acta_core::model::{join_config, sharing, split_config, unknown};
@@ -11,15 +12,15 @@ use super::SqliteStore;
 use super::connection::statement;
 use super::rows::SqlRows;
 use super::session::{Memory, Session};
-use crate::bulk::Bulk;
+use crate::bulk;
 
 impl SqliteStore {
-    pub(super) async fn operate_on(&self, bulk: &Bulk) -> Result<Vec<Result<Operated>>> {
-        let write = |part: Bulk| {
+    pub(super) async fn amend_jobs(&self, amendments: &Amendments) -> Result<Vec<Result<Operated>>> {
+        let write = |part: Amendments| {
             let clock = Arc::clone(&self.environment.clock);
-            self.change(part.namespace().clone(), move |rules| part.apply(rules, &*clock))
+            self.change(part.namespace.clone(), move |rules| bulk::apply(&part, rules, &*clock))
         };
-        bulk.in_parts(usize::MAX, write).await
+        bulk::in_parts(amendments, usize::MAX, write).await
     }
 }
 

@@ -7,7 +7,7 @@ use acta_core::interface::parts::{PartReceiver, PartSender};
 use acta_core::interface::{
     Amendments, Beat, Claim, ClaimOptions, Common, Contact, Delivered, Enqueued, FailurePage, FileWrite, Finding,
     Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery,
-    Mark, Operated, Operation, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
+    Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
     SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, TransactionStatus, Wave, derived,
 };
 use acta_core::model::{ChildCounts, Diagnosis, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Trend};
@@ -23,7 +23,6 @@ use super::{
     SqliteStore, admin, attachments, claim, life, links, list, logs, maintenance, migrate, on_own_thread, records,
     stats, transfer, wipe,
 };
-use crate::bulk::Bulk;
 use crate::filesystem;
 
 #[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
@@ -39,10 +38,6 @@ impl Store for SqliteStore {
 
     async fn report(&self, report: Report, ran: Option<Period>) -> Result<Reported> {
         self.finish(report.namespace.clone(), move |rules| rules.report(&report, ran)).await
-    }
-
-    async fn operate(&self, operation: Operation) -> Result<Vec<Result<Operated>>> {
-        self.operate_on(&Bulk::Operate(operation)).await
     }
 
     async fn hold(&self, hold: Hold) -> Result<()> {
@@ -276,7 +271,7 @@ impl Store for SqliteStore {
     }
 
     async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
-        let answers = self.operate_on(&Bulk::Amend(amendments.clone())).await?;
+        let answers = self.amend_jobs(&amendments).await?;
         self.log_files.erase(&amendments, &answers).await;
         Ok(answers)
     }

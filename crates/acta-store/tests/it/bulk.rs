@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use acta_core::StoreExt as _;
 use acta_core::interface::{
     Action, Amendment, Amendments, Claimant, Failure, JobUpdate, Operated, Operation, Outcome, Settlement, Wave,
 };

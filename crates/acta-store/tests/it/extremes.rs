@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use acta_core::StoreExt as _;
 use acta_core::interface::{Action, Claimant, Heartbeats, JobUpdate, Operation, Settlement, Wave};
 use acta_core::model::{MAX_CHILDREN, MAX_PER_CALL};
 use acta_core::{Job, JobId, State};

@@ -1,6 +1,6 @@
 //! Queue names and job attributes in the public SQL functions.
 
-use acta_core::{JobId, Namespace, Store, StoreExt as _};
+use acta_core::{JobId, Namespace, StoreExt as _};
 use acta_store::{PostgresStore, postgres};
 use acta_testkit::block_on;
 

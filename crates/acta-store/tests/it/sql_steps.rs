@@ -1,5 +1,6 @@
 //! The SQL functions for a step that commits with its caller's transaction.
 
+use acta_core::StoreExt as _;
 use acta_core::interface::{Action, Claimant, JobUpdate, Operation, Report};
 use acta_core::{JobId, Store};
 

@@ -196,6 +196,7 @@ fn verb(method: &'static str) -> &'static str {
         "find_steps" | "transactions" => "steps",
         "link_pages" => "links",
         "count_children" => "child_counts",
+        "amend" => "operate",
         "diagnose" => "explain",
         "oldest_ready" => "search",
         "config" | "policies" => "policy",
@@ -214,7 +215,7 @@ fn queue_in(argument: &dyn Any) -> Option<&Namespace> {
         ($($request:ty),+) => { None$(.or_else(|| argument.downcast_ref().map(|request: &$request| &request.namespace)))+ };
     }
     let optional = argument.downcast_ref().and_then(Option::as_ref);
-    argument.downcast_ref().or(optional).or_else(|| of_requests!(Heartbeats, Report, Operation, Hold, LaneFilter))
+    argument.downcast_ref().or(optional).or_else(|| of_requests!(Heartbeats, Report, Amendments, Hold, LaneFilter))
 }
 
 /// Generates the body of each method. Methods that add, claim or settle jobs also count those jobs.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use acta::ops::{Action, AddRequest, Amendment, ClaimRequest, JobQuery, JobSpec, SummaryOptions};
 use acta::{Context, Definition, JobError, JobId, Json, Label, Ledger, Limit, Name, Outcome, Quota, State, Worker};
+use acta_core::StoreExt as _;
 use acta_core::interface::{Failure, Operation};
 use acta_core::model::FailureKind;
 

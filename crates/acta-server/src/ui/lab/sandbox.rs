@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta::Ledger;
+use acta_core::StoreExt as _;
 use acta_core::interface::{Action, JobBatch, JobQuery, Operation};
 use acta_core::model::JobSpec;
 use acta_core::{

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use acta_core::StoreExt as _;
 use acta_core::interface::{Action, Amendment, JobQuery, Operation, RecordKind};
 use acta_core::rules::turns::TURN_PREFIX;
 use acta_core::value::pointer::scalar_at;

@@ -1,6 +1,6 @@
 //! Acting on one job, or on many.
 
-use acta_core::interface::{Action, Amendment, Amendments, JobQuery, Operated, Operation, Restart};
+use acta_core::interface::{Action, Amendment, Amendments, JobQuery, Operated, Restart};
 use acta_core::{Error, Job, JobId, Json, Label, Name, Namespace, Result, State};
 use acta_store::health::Recurring;
 
@@ -22,7 +22,7 @@ pub enum JobAction {
 }
 
 impl JobAction {
-    /// A restart. Without options it is an [`Action`], which every store supports.
+    /// A restart.
     pub fn restart(restart: Restart) -> Self {
         if restart == Restart::default() { Self::Operate(Action::Restart) } else { Amendment::Restart(restart).into() }
     }
@@ -380,7 +380,7 @@ impl Jobs {
     ) -> Result<Vec<Result<Operated>>> {
         let mut amendments = Amendments::new(queue.clone(), jobs);
         Author { actor: amendments.actor, reason: amendments.reason } = self.ledger.author().clone();
-        let restarts = amendments.jobs.iter().any(|(_, amendment)| matches!(amendment, Amendment::Restart(_)));
+        let restarts = amendments.any(Amendment::is_restart);
         let results = self.ledger.store().amend(amendments).await?;
         if restarts {
             Box::pin(self.ledger.withdraw_failures(queue)).await;
@@ -445,16 +445,7 @@ impl CallerOps<'_> {
                 return Box::pin(self.ledger.jobs().erase_with_copies(&queue, &ids)).await;
             }
             JobAction::Amend(amendment) => amendment,
-            JobAction::Operate(action) => {
-                let Author { actor, reason } = self.ledger.author().clone();
-                let restarts = action == Action::Restart;
-                let operation = Operation { namespace: queue.clone(), ids, action, actor, reason };
-                let results = self.ledger.store().operate(operation).await?;
-                if restarts {
-                    Box::pin(self.ledger.withdraw_failures(&queue)).await;
-                }
-                return Ok(results);
-            }
+            JobAction::Operate(action) => Amendment::Act(action),
         };
         let jobs = self.ledger.jobs();
         if let Some(payload) = amendment.payload() {

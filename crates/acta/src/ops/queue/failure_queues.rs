@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use acta_core::StoreExt as _;
 use acta_core::interface::{Action, Delivered, Operation, Record, RecordKind, RecordQuery};
 use acta_core::model::failure_queue;
 use acta_core::model::failure_queue::{ALL_JOBS, Notice, Withdrawal};

@@ -77,6 +77,10 @@ macro_rules! counted {
         let verb = if $wave.is_some() { "exchange" } else { "claim" };
         $this.call(verb, $this.store.exchange($wave, $claim, $options)).await
     }};
+    ($this:ident.amend($amendments:ident)) => {{
+        let verb = if $amendments.any(|amendment| matches!(amendment, Amendment::Act(_))) { "operate" } else { "amend" };
+        $this.call(verb, $this.store.amend($amendments)).await
+    }};
     // Tests look at jobs; that is no news.
     ($this:ident.find_job $arguments:tt) => { $this.store.find_job $arguments.await };
     ($this:ident.$method:ident $arguments:tt) => { $this.call(stringify!($method), $this.store.$method $arguments).await };
