@@ -20,7 +20,7 @@ export function guardBuiltins() {
 }
 
 function sourceOf(entry, define) {
-  const options = { bundle: true, minify: true, platform: "node", target: "node20", write: false };
+  const options = { bundle: true, minify: true, platform: "node", target: "node26", write: false };
   const [{ text }] = buildSync({ entryPoints: [entry], define, ...options }).outputFiles;
   return JSON.stringify(`(() => {${text}})()`);
 }

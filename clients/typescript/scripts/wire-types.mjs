@@ -1,7 +1,6 @@
 // Generates the types of the bodies that the client uses from the server's OpenAPI description.
 
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { startServer } from "acta-client/testing";
 import openapiTS, { astToString } from "openapi-typescript";
 
@@ -29,7 +28,7 @@ export async function generate(url) {
   return HEADER + astToString(wanted, { formatOptions: { removeComments: true } });
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) {
+if (import.meta.main) {
   const server = await startServer({ binary: process.env.ACTA_TEST_ORCHESTRATOR ?? "../../target/debug/orchestrator" });
   writeFileSync(TARGET, await generate(server.url));
   await server.stop();

@@ -59,7 +59,7 @@ export interface Scope {
 
 const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 
-/** A signal gets one real listener, because Node.js warns of a leak from the eleventh. */
+/** A signal gets one real listener, because Node.js searches all its listeners to add or remove one. */
 function listenersOf(signal: AbortSignal): Set<() => void> {
   const all = listeners.get(signal) ?? new Set();
   if (!listeners.has(signal)) {

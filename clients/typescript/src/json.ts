@@ -1,6 +1,5 @@
 // JSON that loses nothing silently. Ordinary values take the native parser and serializer.
 
-import { randomUUID } from "node:crypto";
 import { ActaError, ValidationError } from "./errors.js";
 import { messageOf } from "./thrown.js";
 
@@ -123,29 +122,9 @@ function isInstance(value: object): boolean {
 /** Parses JSON. An integer outside the safe range becomes a bigint. */
 export function decode(text: string): unknown {
   if (!MAY_HAVE_LARGE_INTEGER.test(text)) return JSON.parse(text);
-  // Node.js 20 does not show a reviver the source of a number, so large ones pass through the parser as marked strings.
-  const marker = randomUUID();
-  const tokens = /"|-?\d[\d.eE+-]*/g;
-  let marked = "";
-  let copied = 0;
-  for (let token; (token = tokens.exec(text));) {
-    if (token[0] === '"') {
-      tokens.lastIndex = endOfString(text, tokens.lastIndex);
-    } else if (LARGE_INTEGER.test(token[0]) && !Number.isSafeInteger(Number(token[0]))) {
-      marked += `${text.slice(copied, token.index)}"${marker}${token[0]}"`;
-      copied = tokens.lastIndex;
-    }
-  }
-  if (copied === 0) return JSON.parse(text);
-  return JSON.parse(marked + text.slice(copied), (_key, value: unknown) =>
-    typeof value === "string" && value.startsWith(marker) ? BigInt(value.slice(marker.length)) : value,
+  return JSON.parse(text, (_key, value: unknown, { source = "" }: { source?: string } = {}) =>
+    LARGE_INTEGER.test(source) && !Number.isSafeInteger(value) ? BigInt(source) : value,
   );
-}
-
-function endOfString(text: string, start: number): number {
-  let index = start;
-  while (index < text.length && text[index] !== '"') index += text[index] === "\\" ? 2 : 1;
-  return index + 1;
 }
 
 export function isRecord(value: unknown): value is Record<string, unknown> {

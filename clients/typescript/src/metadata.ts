@@ -49,8 +49,6 @@ export function inheritedMetadata(): Metadata | undefined {
 
 /** Has the jobs that `work` adds inherit this metadata. */
 export function withMetadata<T>(metadata: Metadata | undefined, work: () => Promise<T>): Promise<T> {
-  // Before Node.js 24, a storage that has been used slows every promise of the process.
-  if (!metadata && !inheritedMetadata()) return work();
   const store = { metadata };
   // A timer or a pooled connection keeps its context after the handler that made it has ended.
   return storage.run(store, work).finally(() => (store.metadata = undefined));

@@ -6,20 +6,19 @@ import { createSecureContext, type SecureContext } from "node:tls";
 import type { Logger } from "./logger.js";
 import { messageOf } from "./thrown.js";
 
-// Node.js 20 forgets NODE_EXTRA_CA_CERTS in a context that has been changed.
-const FILE_VARIABLES = ["CURL_CA_BUNDLE", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"];
+const FILE_VARIABLES = ["CURL_CA_BUNDLE", "SSL_CERT_FILE"];
 // OpenSSL reads only the entries of a folder that `openssl rehash` has named.
 const HASHED = /^[\da-f]{8}\.\d+$/;
 
 /** Trusts `ca` alone, or else Node's authorities and those that the environment names. */
 export function createTrust(ca: string[] | undefined, logger: Logger): SecureContext {
-  // As in curl, any trusted certificate may end a chain. Node.js before 20.18 ignores this.
+  // As in curl, any trusted certificate may end a chain.
   const trust = createSecureContext({ ca, allowPartialTrustChain: true });
   if (ca) return trust;
   const add = (file: string) => {
     const pem = readFileSync(file);
     if (!pem.includes("-----BEGIN")) throw new Error(`${file} must hold PEM certificates`);
-    // The `ca` option would replace Node's authorities, which depend on its flags and cannot be listed.
+    // The `ca` option would replace Node's authorities, which cannot be listed under --use-openssl-ca.
     (trust.context as { addCACert(pem: Buffer): void }).addCACert(pem);
   };
   const use = (name: string, path: string | undefined, load: (path: string) => void) => {

@@ -53,6 +53,7 @@ const LAYOUTS = {
     link(join(folder, "app"), "acta-client", copyPackage(join(folder, "client")));
     link(join(folder, "app"), "@opentelemetry");
     cpSync(ENTRY, join(folder, "app/main.mjs"));
+    cpSync(join(ENTRY, "../register-tracing.mjs"), join(folder, "app/register-tracing.mjs"));
     symlinkSync(join(folder, "app"), join(folder, "current"), "junction");
     return join(folder, "current/main.mjs");
   },

@@ -12,7 +12,7 @@ import { pipeline } from "node:stream";
 import { after, beforeEach, mock } from "node:test";
 import { inspect } from "node:util";
 import { listen } from "./proxy.mjs";
-import { execute, fixture, test } from "./support.mjs";
+import { execute, fixture, program, test } from "./support.mjs";
 
 const LOGIN = "ops%40corp:s3cret%3A%";
 const DECODED = "ops@corp:s3cret:%";
@@ -72,12 +72,19 @@ for (const [name, certificate, variables, options] of [
   ["CURL_CA_BUNDLE", "own", { CURL_CA_BUNDLE: path("both.pem") }],
   ["SSL_CERT_FILE", "own", { SSL_CERT_FILE: path("own.pem"), CURL_CA_BUNDLE: path("other.pem") }],
   ["SSL_CERT_DIR", "own", { SSL_CERT_DIR: path("other") + delimiter + path("own") }],
-  ["NODE_EXTRA_CA_CERTS beside those", "own", { NODE_EXTRA_CA_CERTS: path("own.pem"), SSL_CERT_DIR: path("other") }],
 ]) {
   test(`${name} is trusted`, async (context) => {
     await call(`https://127.0.0.1:${(await recorder(context, certificate)).port}`, variables, options);
   });
 }
+
+test("NODE_EXTRA_CA_CERTS is trusted beside those", async (context) => {
+  const url = `https://127.0.0.1:${(await recorder(context, "own")).port}`;
+  const source = `import { Client } from "acta-client"; await new Client({ url: "${url}" }).cancel("j");`;
+  // Node.js reads the variable when it starts.
+  const running = program(context, source, { NODE_EXTRA_CA_CERTS: path("own.pem"), SSL_CERT_DIR: path("other") });
+  assert.deepEqual(await running.ended, [0, null], running.stderr);
+});
 
 test("`ca` replaces the environment's certificates, and unusable ones are reported", async (context) => {
   const url = `https://127.0.0.1:${(await recorder(context, "own")).port}`;

@@ -24,7 +24,7 @@ async function run(cwd, command, ...args) {
 mkdirSync(packed, { recursive: true });
 await run(PACKAGE, "npm", "pack", "--pack-destination", packed);
 const tarball = join(packed, readdirSync(packed)[0]);
-const filter = (path) => !["node_modules", "dist"].includes(basename(path));
+const filter = (path) => basename(path) !== "node_modules";
 cpSync(join(PACKAGE, "../../examples/typescript"), example, { recursive: true, filter });
 await run(example, "npm", "install", "--no-audit", "--no-fund");
 
@@ -61,7 +61,7 @@ test("an ESM and a CommonJS program compile and run, and share the package's cla
     await required.main(double, BusinessError);`;
   writeFileSync(join(consumer, "imported.mts"), body + imported);
   // Without skipLibCheck, so that the package's own declarations are checked too.
-  const options = "--strict --module node16 --target es2022 --types node".split(" ");
+  const options = "--ignoreConfig --strict --module nodenext --target es2026 --types node".split(" ");
   await run(example, "npm", "exec", "--no", "--", "tsc", ...options, "consumer/imported.mts");
   assert.equal(await run(consumer, process.execPath, "imported.mjs"), "42 true\n42 true\n");
 });
@@ -71,12 +71,11 @@ test("the example's own test passes", async () => {
 });
 
 test("the example takes an order and fulfils it", async (context) => {
-  await run(example, "npm", "run", "build");
   const url = await postgresDatabase();
   const server = await start({ args: await migrate(url) });
   context.after(server.stop);
   const env = { ACTA_URL: server.url, DATABASE_URL: url, PORT: "0" };
-  const [web, worker] = ["web", "worker"].map((name) => node(context, [`dist/${name}.js`], env, example));
+  const [web, worker] = ["web", "worker"].map((name) => node(context, [`src/${name}.ts`], env, example));
   const address = await eventually(() => /http:\S+/.exec(web.stdout)?.[0]);
   const order = (cents) =>
     fetch(`${address}/orders`, { method: "POST", body: JSON.stringify({ customer: "north", cents }) });

@@ -82,9 +82,9 @@ describe("isolation", { concurrency: 3 }, () => {
 
   test("a child sends its spans before it exits", async (context) => {
     const source = `
-      import { BatchSpanProcessor, ConsoleSpanExporter, NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
-      const processor = new BatchSpanProcessor(new ConsoleSpanExporter(), { scheduledDelayMillis: 600_000 });
-      new NodeTracerProvider({ spanProcessors: [processor] }).register();
+      import { BatchSpanProcessor, ConsoleSpanExporter } from "@opentelemetry/sdk-trace";
+      import { registerTracing } from "${import.meta.resolve("./programs/register-tracing.mjs")}";
+      registerTracing(new BatchSpanProcessor({ exporter: new ConsoleSpanExporter(), scheduledDelayMillis: 600_000 }));
       export { worker };`;
     const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
     const { stdout } = await drain(context, source, { options: { traceparent } });

@@ -61,14 +61,21 @@ test("the examples compile, and print what they say", { full: true }, async (con
   mkdirSync(join(folder, "node_modules"));
   symlinkSync(PACKAGE, join(folder, "node_modules/acta-client"), "junction");
   context.after(() => rmSync(folder, { recursive: true }));
-  const compilerOptions = { strict: true, module: "node16", target: "es2022", skipLibCheck: true, types: ["node"] };
+  const compilerOptions = {
+    strict: true,
+    module: "nodenext",
+    target: "es2026",
+    skipLibCheck: true,
+    types: ["node"],
+    rewriteRelativeImportExtensions: true,
+  };
   writeFileSync(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions }));
   writeFileSync(join(folder, "package.json"), '{"type": "module"}');
   for (const [index, [, name, source]] of examples.entries())
     writeFileSync(join(folder, `${name ?? index}.ts`), source);
   for (const name of ["trial.ts", "trial.test.ts"])
     writeFileSync(join(folder, name), read(`../../examples/typescript/src/${name}`));
-  const compiler = node(context, [require.resolve("typescript/bin/tsc")], {}, folder);
+  const compiler = node(context, [join(PACKAGE, "node_modules/@typescript/native/bin/tsc")], {}, folder);
   assert.deepEqual(await compiler.ended, [0, null], compiler.stdout);
 
   const url = await postgresDatabase(context);

@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import net from "node:net";
 import { setImmediate as turn } from "node:timers/promises";
 import { trace } from "@opentelemetry/api";
-import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import { registerTracing } from "./programs/register-tracing.mjs";
 import { listen, startProxy } from "./proxy.mjs";
 import { all, api, eventually, fixture, gate, restartableServer, sharedServer, test } from "./support.mjs";
 
 const server = await sharedServer();
-new NodeTracerProvider().register();
+registerTracing();
 
 const NUMBERS = { schema: { type: "number" } };
 const GENERATED_KEY = /^acta-[0-9a-f]{12}-[0-9a-f]{20}$/;

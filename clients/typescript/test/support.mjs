@@ -137,16 +137,11 @@ export function numbered(count, options) {
 }
 
 export function gate() {
-  let open;
-  const opened = new Promise((resolve) => (open = resolve));
+  const { resolve: open, promise: opened } = Promise.withResolvers();
   return { open, opened };
 }
 
-export async function all(iterable) {
-  const items = [];
-  for await (const item of iterable) items.push(item);
-  return items;
-}
+export const all = (iterable) => Array.fromAsync(iterable);
 
 export function aborted(signal) {
   return signal.aborted ? Promise.resolve() : once(signal, "abort");

@@ -1,13 +1,14 @@
 import assert from "node:assert/strict";
 import { context, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
-import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace";
 import { BusinessError } from "acta-client";
+import { registerTracing } from "./programs/register-tracing.mjs";
 import { startProxy } from "./proxy.mjs";
 import { fixture, sharedServer, test } from "./support.mjs";
 
 const server = await sharedServer();
 const exporter = new InMemorySpanExporter();
-new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
+registerTracing(new SimpleSpanProcessor({ exporter }));
 
 /** Runs `work` in a new span, and returns that span's context. */
 const within = (work) =>

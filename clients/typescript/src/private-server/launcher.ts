@@ -56,22 +56,21 @@ export class Launched {
   readonly started: Promise<Ready | Ended>;
   readonly #options: LaunchOptions;
   readonly #ended: Promise<Ended>;
+  readonly #ready = Promise.withResolvers<Ready>();
   #process: ChildProcess | undefined;
-  #onReady: ((ready: Ready) => void) | undefined;
   #isReady = false;
   #hasExited = false;
   #output = "";
 
   constructor(binary: Binary, args: readonly string[], options: LaunchOptions) {
     this.#options = options;
-    const ready = new Promise<Ready>((resolve) => (this.#onReady = resolve));
     this.#ended = outsideCalls
       .runInAsyncScope(() => this.#run(binary.path, args))
       .catch((error: NodeJS.ErrnoException): Ended => {
         if (!MISSING_ERRORS.includes(error.code)) return { kind: "other", why: messageOf(error) };
         return { kind: "missing", why: `${messageOf(error)}; ${binary.advice}` };
       });
-    this.started = Promise.race([ready, this.#ended]);
+    this.started = Promise.race([this.#ready.promise, this.#ended]);
   }
 
   /** Closes its standard input. It then reports the deaths of the workers that it has served, and exits. */
@@ -140,7 +139,7 @@ export class Launched {
     // The address can be read after the child's exit, when another process may have its port.
     if (this.#isReady || this.#hasExited) return;
     this.#isReady = true;
-    this.#onReady?.(ready);
+    this.#ready.resolve(ready);
     for (const line of this.#output.split("\n")) this.#keep(line);
   }
 

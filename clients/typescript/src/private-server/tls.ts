@@ -1,8 +1,7 @@
 // Translates TLS settings from the meaning that they have for the package pg into that of libpq, which the binary follows.
 // An application shares its URL with pg 8, which verifies the certificate in modes in which libpq does not.
 
-import { readFileSync } from "node:fs";
-import * as tls from "node:tls";
+import { getCACertificates } from "node:tls";
 
 /** What a private server needs to connect as pg would. */
 export interface Connecting {
@@ -31,7 +30,7 @@ export function connectAsPg(url: string): Connecting {
   const { PGSSLMODE } = process.env;
   // In the variable, pg takes `allow` for no TLS at all.
   const env = PGSSLMODE && PGSSLMODE !== "allow" ? { PGSSLMODE: translate(PGSSLMODE) } : {};
-  return { url: translateUrl(url), env, authorities: trustedByNode().join("\n") };
+  return { url: translateUrl(url), env, authorities: getCACertificates().join("\n") };
 }
 
 function translate(mode: string): string {
@@ -60,17 +59,4 @@ function compatibleMode(mode: string, hasRoot: boolean): string {
   if (mode === "prefer") return UNVERIFIED;
   if (mode === "require") return hasRoot ? "verify-ca" : UNVERIFIED;
   return mode === "allow" || mode === "no-verify" ? VERIFIED : mode;
-}
-
-function trustedByNode(): readonly string[] {
-  // Node.js has this function from 22.15 on.
-  const listed = (tls as { getCACertificates?(): string[] }).getCACertificates?.();
-  if (listed) return listed;
-  const file = process.env.NODE_EXTRA_CA_CERTS;
-  try {
-    return file ? [...tls.rootCertificates, readFileSync(file, "utf8")] : tls.rootCertificates;
-  } catch {
-    // Node.js has warned of that file, and goes on without it too.
-    return tls.rootCertificates;
-  }
 }

@@ -21,8 +21,8 @@ export class Caller {
   readonly result: Promise<Added[]>;
   /** With the caller's trace context, which a shared request cannot have as a header. */
   readonly item: CheckedItem;
-  resolve!: (added: Added[]) => void;
-  reject!: (error: unknown) => void;
+  readonly resolve: (added: Added[]) => void;
+  readonly reject: (error: unknown) => void;
   readonly #context = new AsyncResource("acta.enqueue");
 
   constructor(
@@ -31,9 +31,7 @@ export class Caller {
   ) {
     const traceparent = item.fields.traceparent ?? activeTraceparent();
     this.item = traceparent ? { ...item, fields: { ...item.fields, traceparent } } : item;
-    this.result = new Promise((resolve, reject) => {
-      [this.resolve, this.reject] = [resolve, reject];
-    });
+    ({ promise: this.result, resolve: this.resolve, reject: this.reject } = Promise.withResolvers<Added[]>());
     onAbort(scope.signal, () => this.reject(scope.signal.reason));
   }
 

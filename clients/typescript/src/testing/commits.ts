@@ -72,7 +72,7 @@ function askMemory(database: Sqlite, { name, table }: Entry): [string, Fate][] {
 
 async function askPostgres({ url, entries }: Group): Promise<[string, Fate][]> {
   // If the latest has committed, so has an earlier entry of its transaction, which keeps the jobs in order.
-  const latestFirst = [...entries].reverse();
+  const latestFirst = entries.toReversed();
   const ids = listed(latestFirst.map(({ transaction }) => transaction));
   const statuses = await query(url, `SELECT pg_xact_status(id::xid8) FROM unnest(ARRAY[${ids}]) id`);
   return latestFirst.map(({ name }, index) => [name, statuses[index] as Fate]);

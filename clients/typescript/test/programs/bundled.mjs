@@ -3,9 +3,9 @@
 import { execFileSync } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
 import { trace } from "@opentelemetry/api";
-import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
 import { BusinessError, Client, encryption } from "acta-client";
 import { startServer } from "acta-client/testing";
+import { registerTracing } from "./register-tracing.mjs";
 
 const { ACTA_URL, QUEUE, HEALTH, KEYS } = process.env;
 const traceId = () => trace.getActiveSpan().spanContext().traceId;
@@ -23,7 +23,7 @@ function block({ id }) {
 }
 
 async function main() {
-  new NodeTracerProvider().register();
+  registerTracing();
   const client = new Client({ logger: { warn: console.warn, error() {} }, middleware: [encryption({ keys: KEYS })] });
   const blocking = client.worker([QUEUE, `${QUEUE}-blocking`], { health: HEALTH, lease: 600 }).handle(block);
   const isolated = client.worker(QUEUE, { isolation: { module: process.argv[1] } }).handle(async (job) => {

@@ -1,13 +1,12 @@
 // Reads what a batch handler has returned as an output or an error for each job.
 
-import { types } from "node:util";
 import { ActaError } from "../../errors.js";
 import { isThenable } from "../../schema.js";
 import { messageOf, peek } from "../../thrown.js";
 
-/** A test runner may have several `Error` classes, and a `DOMException` is not a native error. */
+/** A test runner may have several `Error` classes, and a stand-in is not a native error. */
 export function isError(value: unknown): value is Error {
-  return types.isNativeError(value) || peek(() => value instanceof Error);
+  return Error.isError(value) || peek(() => value instanceof Error);
 }
 
 export function toError(thrown: unknown): Error {

@@ -36,7 +36,8 @@ export class Packer<Described> {
     return this.#tryPack(() => this.#pack(Reflect.get(error, key)));
   }
 
-  packText(error: { toString(): string }): string | undefined {
+  packText(error: object): string | undefined {
+    // eslint-disable-next-line @typescript-eslint/no-base-to-string -- The error has its own `toString`.
     return this.#tryPack(() => this.#pack(String(error)) as string);
   }
 
@@ -64,7 +65,7 @@ export class Packer<Described> {
       throw new Unsavable();
     this.#ancestors.push(value);
     try {
-      return isThrown || types.isNativeError(value) || value instanceof Error
+      return isThrown || Error.isError(value) || value instanceof Error
         ? { error: this.describe(value) }
         : this.#packObject(value);
     } finally {

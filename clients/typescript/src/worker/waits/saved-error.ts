@@ -186,7 +186,7 @@ function rebuildObject(saved: SavedObject, declared: readonly ErrorClass[], halt
   return standInFor(error, name, () => halt(`${name}, and the handler needs that class; ${advice}`));
 }
 
-/** A real error, so that `util.types.isNativeError` and the getters of a `DOMException` accept it. */
+/** A real error, so that `Error.isError` and the getters of a `DOMException` accept it. */
 function blank(base: ErrorClass, properties: SavedObject["properties"]): object {
   if (base === Object) return {};
   if (base !== DOMException) return new Error();

@@ -133,7 +133,7 @@ async function withTimeout(work: () => unknown, limitMs: number, abort: () => vo
       abort();
       if (!mustEnd) resolve([]);
     });
-    void Promise.allSettled([new Promise((settle) => settle(work()))])
+    void Promise.allSettled([Promise.try(work)])
       .then(resolve)
       .finally(cancel);
   });
