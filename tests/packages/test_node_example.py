@@ -1,4 +1,4 @@
-"""examples/typescript, compiled against the client's package and run as its README says."""
+"""examples/typescript, checked against the client's package and run as its README says."""
 
 import json
 import os
@@ -18,21 +18,22 @@ INSTALLED = TOOLS / "package-typescript/clients/typescript/node_modules"
 
 def install(machine, registry):
     machine.npm("install", *DIST.glob("*.tgz"), registry=registry)
-    ignore = shutil.ignore_patterns("node_modules", "dist")
+    ignore = shutil.ignore_patterns("node_modules")
     shutil.copytree(REPOSITORY / "examples/typescript", machine.folder, ignore=ignore, dirs_exist_ok=True)
     manifest = json.loads((machine.folder / "package.json").read_text())
     wanted = manifest["dependencies"] | manifest["devDependencies"]
     assert wanted.pop("acta-client").endswith(package("acta-client-*.tgz").name)
+    del wanted["typescript"]
     for name in wanted:
         link = machine.folder / "node_modules" / name
         link.parent.mkdir(exist_ok=True)
         link.symlink_to(INSTALLED / name)
-    machine.run("node", "node_modules/typescript/bin/tsc")
+    machine.run("node", INSTALLED / ".bin/tsc")
 
 
 def test_the_shop_takes_fulfils_declines_and_mails_orders(machine, registry):
     install(machine, registry)
-    machine.run("node", "--test", "dist/trial.test.js")
+    machine.run("node", "--test", "src/trial.test.ts")
     with ExitStack() as stack:
         postgres = stack.enter_context(closing(Postgres(machine.folder / "postgres.log")))
         postgres.create()
@@ -41,7 +42,7 @@ def test_the_shop_takes_fulfils_declines_and_mails_orders(machine, registry):
         for line in (machine.folder / "README.md").read_text().splitlines():
             if line.startswith("orchestrator "):
                 machine.run("node_modules/.bin/orchestrator", *line.replace("10000", "2").split()[1:])
-        web = stack.enter_context(machine.start("node", "dist/web.js"))
+        web = stack.enter_context(machine.start("node", "src/web.ts"))
         address = web.stdout.readline().strip().removeprefix("listening on http://")
 
         def ask(method, path, body=None):
@@ -57,7 +58,7 @@ def test_the_shop_takes_fulfils_declines_and_mails_orders(machine, registry):
         # The cap on the backlog is approximate.
         eventually(lambda: order(1) == 503)
 
-        worker = stack.enter_context(machine.start("node", "dist/worker.js"))
+        worker = stack.enter_context(machine.start("node", "src/worker.ts"))
         eventually(lambda: [ask("GET", f"/orders/{n}")[1]["status"] for n in (1, 2)] == ["failed", "confirmed"])
         worker.terminate()
         printed, _ = worker.communicate(timeout=TIMEOUT)

@@ -5,8 +5,6 @@ import tarfile
 
 import pytest
 
-from support import REPOSITORY, tool
-
 from .machine import DIST, package, readme_program
 from .npm_registry import Registry
 
@@ -58,10 +56,7 @@ def test_a_program_needs_only_the_packages_and_a_database_url(machine, registry)
 def test_the_packages_run_the_readme(machine, registry):
     machine.npm("install", *DIST.glob("*.tgz"), registry=registry)
     # The manual's tests check the program's types.
-    compiler = tool(REPOSITORY / "node_modules/.bin/tsc")
-    source = machine.script("ship.mts", readme_program("ts"))
-    machine.run(compiler, "--noCheck", "--module", "nodenext", "--target", "es2022", source)
-    done = machine.run("node", "ship.mjs")
+    done = machine.run("node", machine.script("ship.mts", readme_program("ts")))
     assert (done.stdout, done.stderr) == ("parcel-17\n", "")
 
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startServer } from "acta-client/testing";
-import { mailer, trial, trialWorker } from "./trial.js";
+import { mailer, trial, trialWorker } from "./trial.ts";
 
 test("a customer who does not pay is reminded after 17 days", async (t) => {
   const server = await startServer();

@@ -6,9 +6,9 @@ import type { AddressInfo } from "node:net";
 import { json } from "node:stream/consumers";
 import { QueueFullError } from "acta-client";
 import { z } from "zod";
-import { acta, requestId } from "./acta.js";
-import { pool, transaction } from "./database.js";
-import { fulfil } from "./jobs.js";
+import { acta, requestId } from "./acta.ts";
+import { pool, transaction } from "./database.ts";
+import { fulfil } from "./jobs.ts";
 
 const NewOrder = z.object({ customer: z.string().regex(/^\w{1,100}$/), cents: z.int32().positive() });
 

@@ -1,10 +1,10 @@
 // Fulfils and confirms orders, and counts them each weekday morning. Ctrl+C lets running jobs finish.
 
 import { BusinessError } from "acta-client";
-import { acta, requestId } from "./acta.js";
-import { pool } from "./database.js";
-import { confirm, fulfil, MAIL_QUEUE, QUEUE, report } from "./jobs.js";
-import { charge } from "./payments.js";
+import { acta, requestId } from "./acta.ts";
+import { pool } from "./database.ts";
+import { confirm, fulfil, MAIL_QUEUE, QUEUE, report } from "./jobs.ts";
+import { charge } from "./payments.ts";
 
 // While both queues have jobs, orders get three of every four starts.
 const worker = acta.worker({ [QUEUE]: 3, [MAIL_QUEUE]: 1 }, { concurrency: 10, grace: "20s", lease: "20s" });

@@ -1,6 +1,6 @@
 // Adds two jobs, as your application would.
 import { Client } from "acta-client";
-import { addTax, url } from "./jobs.js";
+import { addTax, url } from "./jobs.ts";
 
 // If the ledger is away, a call fails after 5 seconds, so that a web request does not hang.
 // To wait longer for a job, give `client.result` a `timeout` of its own.

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startServer } from "acta-client/testing";
-import { addTax, createWorker } from "./jobs.js";
+import { addTax, createWorker } from "./jobs.ts";
 
 test("tax is added", async (t) => {
   const server = await startServer();

@@ -1,5 +1,5 @@
 import { Client } from "acta-client";
-import { createWorker, url } from "./jobs.js";
+import { createWorker, url } from "./jobs.ts";
 
 const worker = createWorker(new Client({ url }), {
   concurrency: 2,
