@@ -38,7 +38,7 @@ def write_launcher(release: Release, out: Path) -> None:
 
 
 def _launcher(version: str, fields: dict[str, object]) -> list[Member]:
-    shared = {"engines": {"node": ">=20"}, "main": "index.cjs", "bin": {"orchestrator": "orchestrator.cjs"}}
+    shared = {"engines": {"node": ">=26"}, "main": "index.cjs", "bin": {"orchestrator": "orchestrator.cjs"}}
     return [
         _manifest(NAME, version, {**shared, **fields}),
         _copy(_SOURCES / "index.cjs"),

@@ -47,25 +47,11 @@ def test_arguments_streams_and_the_exit_code_pass_through(machine):
 def test_each_signal_arrives_once(machine, send):
     install(machine, REPORT_SIGNALS)
     with machine.start(LAUNCHER) as launcher:
-        is_replaced = int(launcher.stdout.readline()) == launcher.pid
-        # Two equal signals can merge into one, so only the sender shows that the binary is outside our group.
-        sender = os.getpid() if is_replaced else launcher.pid
+        assert int(launcher.stdout.readline()) == launcher.pid
         for number in [signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGINT, signal.SIGTERM]:
             send(launcher.pid, number)
-            assert launcher.stdout.readline() == f"{number.value} {sender}\n"
+            assert launcher.stdout.readline() == f"{number.value} {os.getpid()}\n"
         assert (launcher.stdout.read(), launcher.wait()) == ("", 9)
-
-
-def test_the_launcher_stops_and_continues_with_the_binary(machine):
-    install(machine, "print('ready', flush=True); print(input())")
-    with machine.start(LAUNCHER) as launcher:
-        launcher.stdout.readline()
-        if machine.run("node", "-p", "typeof process.execve").stdout == "function\n":
-            pytest.skip("this Node.js replaces itself with the binary")
-        launcher.send_signal(signal.SIGTSTP)
-        assert os.WIFSTOPPED(os.waitpid(launcher.pid, os.WUNTRACED)[1])
-        launcher.send_signal(signal.SIGCONT)
-        assert launcher.communicate("continued\n")[0] == "continued\n"
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
