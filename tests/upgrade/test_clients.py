@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 
@@ -85,16 +86,19 @@ def run_suite(*command, cwd):
 
 
 def build_typescript(package):
-    (package / "node_modules").symlink_to(REPOSITORY / "clients/typescript/node_modules")
+    run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline", cwd=package)
+    # That release's SQLite driver would have to be compiled.
+    driver = "node_modules/better-sqlite3"
+    shutil.rmtree(package / driver)
+    (package / driver).symlink_to(REPOSITORY / "clients/typescript" / driver)
     run("npm", "run", "build", "--", "--noCheck", cwd=package)
 
 
 def run_typescript_tests(package):
     build_typescript(package)
     files = sorted(package.glob("test/*.test.mjs"))
-    # Node.js 20 has no pattern for skipping. It runs a test if its name or an ancestor's matches, even the root's.
-    obsolete = "|".join(map(re.escape, ["<root>", *OBSOLETE_TYPESCRIPT_TESTS]))
-    options = ["--test-concurrency=3", "--test-reporter=spec", f"--test-name-pattern=^(?!.*({obsolete}))"]
+    obsolete = "|".join(map(re.escape, OBSOLETE_TYPESCRIPT_TESTS))
+    options = ["--test-concurrency=3", "--test-reporter=spec", f"--test-skip-pattern={obsolete}"]
     assert files
     run_suite("node", "--test", *options, *files, cwd=package)
 
