@@ -162,7 +162,7 @@ def install(project: Project, *, links: bool = True) -> None:
 
 
 def compile_with_types(project: Project, *sources: str) -> None:
-    project.run(f"tsc --strict --skipLibCheck --types node --module nodenext --target es2022 {' '.join(sources)}")
+    project.run(f"tsc --strict --skipLibCheck --types node --module nodenext --target es2026 {' '.join(sources)}")
 
 
 def check_web_server(project: Project, command: str) -> None:

@@ -82,8 +82,8 @@ def type_errors(request: pytest.FixtureRequest, project: Path) -> list[str]:
     for page, source in zip(pages, sources, strict=True):
         (project / source).parent.mkdir()
         (project / source).write_text(page.code("ts"), encoding="utf-8")
-    options = ["--strict", "--skipLibCheck", "--sourceMap", "--types", "node"]
-    options += ["--module", "nodenext", "--target", "es2022", "--lib", "esnext"]
+    options = ["--ignoreConfig", "--strict", "--skipLibCheck", "--sourceMap", "--types", "node"]
+    options += ["--module", "nodenext", "--target", "es2026", "--lib", "esnext"]
     compiler = tool(CLIENT / "node_modules/.bin/tsc")
     done = subprocess.run([compiler, *options, *sources], cwd=project, capture_output=True, text=True)
     errors = re.findall(r"^\S.*(?:\n .*)*", done.stdout + done.stderr, re.MULTILINE)
