@@ -115,7 +115,6 @@ async fn conflict_rows(ledger: &acta::Ledger, import: Option<String>, within: &[
     }
     let row = |conflict: &Conflict| {
         let cells = [
-            // Release 0.4 would take a row without an id for a correction.
             ("id", format!("{id}-{CONFLICT}")),
             ("queue", import.queue.to_string()),
             ("key", conflict.key.as_ref().map_or_default(ToString::to_string)),

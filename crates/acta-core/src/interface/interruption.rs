@@ -1,7 +1,7 @@
 //! Giving a job back with a reason.
 //!
-//! Programs match on [`Outcome`], so it cannot gain a variant. An interruption travels as a failure with a reserved
-//! code, which also carries it through wrappers of a store. The ledger decides whether it counts as a failure.
+//! An interruption travels as a failure with a reserved code. The remote protocol and the stored digest of a settlement
+//! both rely on that form. The ledger decides whether it counts as a failure.
 
 use std::borrow::Cow;
 

@@ -1,7 +1,7 @@
 //! The times of history entries and steps in [`Contents`].
 //!
-//! Programs construct that type, so it cannot gain a field. The times are therefore among a job's unknown members,
-//! which every store preserves: first one for each entry that has times, and then one for each such step.
+//! A queue file keeps them apart from the entries and steps, and most calls never read them. So they stay undecoded
+//! among a job's unknown members: first one for each entry that has times, and then one for each such step.
 
 use std::collections::{HashMap, VecDeque};
 use std::iter::repeat_n;

@@ -82,8 +82,7 @@ fn unbounded<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<Json>,
     Ok(Option::<Box<serde_json::value::RawValue>>::deserialize(input)?.map(|raw| Json::trusted(raw.get())))
 }
 
-/// A correction is stored as a restart, and an edit as a postponement, whose exception has one more member. [`EventKind`]
-/// and [`Entry`] cannot be extended, because programs match on the first and construct the second.
+/// A correction is stored as a restart, and an edit as a postponement, whose exception has one more member.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Correction {

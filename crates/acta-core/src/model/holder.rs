@@ -1,7 +1,7 @@
 //! What the ledger records about the holder of a claim.
 //!
-//! [`JobState`] cannot gain a field, so a held job keeps these facts in `settled`, which is otherwise unused until the
-//! claim ends. Every release's claim clears that field, so they never pass to another holder.
+//! A held job stores these facts in [`JobState::settled`], which is otherwise unused until the claim ends. Every claim
+//! clears that field, so they never pass to another holder.
 
 use std::fmt;
 use std::str::FromStr;

@@ -150,8 +150,7 @@ pub enum Error {
     Postponed,
 }
 
-// Programs construct and match `Unavailable` and `Busy`, so those variants cannot get a field for a code. These markers
-// stand for the code, also in the messages of remote commands, and must never be reworded.
+// The remote protocol of release 0.5 has no field for these two codes. It carries them as these words, so never change them.
 const OUTCOME_UNKNOWN: &str = "; the outcome is unknown";
 const QUEUE_FULL: &str = "the queue is full";
 

@@ -12,8 +12,6 @@ use crate::items::NewItem;
 pub(crate) const LOOSE: [&str; 7] = ["key", "lane", "unique", "maxAttempts", "retryable", "runAt", "expiresAt"];
 /// Fields whose names are common business headings too. Only the exact spelling sets them.
 pub(crate) const EXACT: [&str; 4] = ["payload", "name", "lease", "priority"];
-/// Fields that only a mapping sets, so that a column of the same name stays in the payload.
-pub(crate) const MAPPED: [&str; 1] = ["scheduledAt"];
 
 pub(crate) fn normalized(heading: &str) -> String {
     let is_spacing = |character: &char| character.is_whitespace() || "_-:\u{feff}\u{200b}".contains(*character);

@@ -175,7 +175,7 @@ impl Context {
     }
 
     pub(crate) fn note_if_undecrypted(&self, error: &acta_core::Error) {
-        if let Some(outcome) = undecrypted(error, self.job(), self.now()) {
+        if let Some(outcome) = undecrypted(error, self.job()) {
             self.inner.undecrypted.get_or_init(|| Box::new(outcome));
         }
     }

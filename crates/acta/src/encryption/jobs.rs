@@ -6,16 +6,13 @@ use acta_core::interface::{Action, Amendment, Failure, Interruption, JobUpdate, 
 use acta_core::model::steps::StepName;
 use acta_core::model::{EndReason, FailureKind, JobSpec};
 use acta_core::value::envelope::{Envelope, MEMBER, is_encrypted};
-use acta_core::{Error, Job, JobId, Json, Result, Span, Timestamp};
+use acta_core::{Error, Job, JobId, Json, Result, Span};
 use acta_store::health::Recurring;
 use indexmap::IndexMap;
 use serde_json::value::RawValue;
 
 use super::{Encryption, MISSING_KEY, SUBJECT};
 use crate::ops::JobAction;
-
-/// How long a job waits after its key was missing, on a server of format 13. Later servers choose the delay themselves.
-const FALLBACK_DELAY_MS: i64 = 30_000;
 
 impl Encryption {
     pub(crate) fn encrypt_jobs(&self, jobs: &mut [JobSpec]) -> Result<()> {
@@ -106,12 +103,12 @@ impl Encryption {
 }
 
 /// The outcome of a claimed job, if `error` says that one of its values cannot be decrypted.
-pub fn undecrypted(error: &Error, job: &Job, now: Timestamp) -> Option<Outcome> {
+pub fn undecrypted(error: &Error, job: &Job) -> Option<Outcome> {
     static LEFT: Recurring = Recurring::new("leaving an encrypted job for a worker that has its key");
     match error {
         Error::Conflict { why, code: Some(MISSING_KEY), .. } => {
             LEFT.warn(&format_args!("{}: {why}", job.identity.id));
-            Some(Interruption::new(EndReason::MissingKey, why).until(now.plus_ms(FALLBACK_DELAY_MS)).into())
+            Some(Interruption::new(EndReason::MissingKey, why).into())
         }
         Error::Invalid { what: SUBJECT, why, .. } => Some(Outcome::Failed(Failure {
             code: Some("undecryptable".into()),

@@ -26,31 +26,10 @@ pub(crate) use outcome::outcome_after_stop;
 pub(crate) use secrets::{SecretSource, Secrets};
 pub(crate) use watch::STOPPING;
 pub(crate) use wave::run_wave;
-pub(crate) use work::{Scratch, Work, Worked};
+pub(crate) use work::{Scratch, VARIABLES, Work, Worked};
 
 /// The maximum heartbeat interval, which bounds how long a cancellation takes to arrive.
 pub(crate) const HEARTBEAT: std::time::Duration = std::time::Duration::from_secs(2);
-
-/// The variables that a job's process gets from its robot, and that a jobdef therefore cannot set.
-pub(crate) const VARIABLES: [&str; 17] = [
-    "ACTA_ATTEMPT",
-    "ACTA_CHILDREN",
-    "ACTA_CHILDREN_FILE",
-    "ACTA_DEPENDENCIES_FILE",
-    "ACTA_FENCE",
-    "ACTA_INPUT_DIR",
-    "ACTA_ITEM_ID",
-    "ACTA_JOB_ID",
-    "ACTA_KEY",
-    "ACTA_OUTPUT_DIR",
-    "ACTA_PHASE",
-    "ACTA_QUEUE",
-    "ACTA_QUEUE_PATH",
-    "ACTA_RESULT_FILE",
-    "ACTA_ROBOT",
-    "ACTA_SCHEDULED_AT",
-    "ACTA_SPAWN_FILE",
-];
 
 /// Retries a call while the ledger is unavailable, so that a program's work is not lost. Only an [`Order`] stops it.
 async fn patiently<T, F: Future<Output = Result<T>>>(call: impl Fn() -> F) -> Result<T> {

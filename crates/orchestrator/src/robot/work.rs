@@ -89,7 +89,7 @@ impl Work<'_> {
                 Ok(Worked::Ended(secrets.mask_outcome(outcome)))
             }
             Err(error) => {
-                let outcome = error.downcast_ref().and_then(|error| undecrypted(error, job, self.ledger.clock().now()));
+                let outcome = error.downcast_ref().and_then(|error| undecrypted(error, job));
                 outcome.map(Worked::Ended).ok_or(error)
             }
             stopped => stopped,
@@ -215,7 +215,7 @@ impl Work<'_> {
         ];
         let ours = shared.into_iter().chain(variables).map(|(name, value)| {
             debug_assert!(
-                matches!(name, "TRACEPARENT" | "ACTA_METADATA" | "ACTA_FAILURE") || super::VARIABLES.contains(&name),
+                matches!(name, "TRACEPARENT" | "ACTA_METADATA" | "ACTA_FAILURE") || VARIABLES.contains(&name),
                 "{name} is not reserved"
             );
             (name.to_owned(), value.into())
@@ -242,6 +242,27 @@ fn shortened(failure: &acta::FailedJob) -> String {
     failure.message.truncate(failure.message.floor_char_boundary(4_096));
     serde_json::json!(failure).to_string()
 }
+
+/// The variables that a job's process gets from its robot, and that a jobdef therefore cannot set.
+pub(crate) const VARIABLES: [&str; 17] = [
+    "ACTA_ATTEMPT",
+    "ACTA_CHILDREN",
+    "ACTA_CHILDREN_FILE",
+    "ACTA_DEPENDENCIES_FILE",
+    "ACTA_FENCE",
+    "ACTA_INPUT_DIR",
+    "ACTA_ITEM_ID",
+    "ACTA_JOB_ID",
+    "ACTA_KEY",
+    "ACTA_OUTPUT_DIR",
+    "ACTA_PHASE",
+    "ACTA_QUEUE",
+    "ACTA_QUEUE_PATH",
+    "ACTA_RESULT_FILE",
+    "ACTA_ROBOT",
+    "ACTA_SCHEDULED_AT",
+    "ACTA_SPAWN_FILE",
+];
 
 /// The environment variables that describe a job's attempt.
 fn variables_of(job: &Job, job_id: String, scratch: &Scratch) -> impl Iterator<Item = (&'static str, String)> + use<> {

@@ -28,6 +28,7 @@ impl Pending {
             (Some(interruption), Ok(SettleAnswer { state: State::Failed, .. })) => {
                 Outcome::Failed(interruption.failure())
             }
+            (Some(_), Ok(SettleAnswer { run_at: Some(until), .. })) => Outcome::Snooze(*until),
             (Some(_), _) => self.outcome.without_reason().into_owned(),
             (None, _) => self.outcome,
         };

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use acta_core::model::{MAX_EDGES, MAX_ENQUEUED};
 use acta_core::{Family, Timestamp};
 
-use super::columns::TIMES;
+use super::columns::times_of;
 use super::imported::Imported;
 use super::report;
 use crate::import::cells::notation::Notation;
@@ -42,19 +42,15 @@ impl<'o> Collector<'o> {
                 format!("item {} is past the limit of {MAX_ENQUEUED} items; split the file", MAX_ENQUEUED + 1).into()
             );
         }
-        for ((field, column), text) in
-            TIMES.into_iter().zip([&mut item.run_at, &mut item.expires_at, &mut item.scheduled_at])
-        {
-            if let Some(text) = text {
-                *text = self.notation.dates.resolve(column, text).map_err(|why| Fault {
-                    cause: format!("{field} {why}"),
-                    message: format!(
-                        "{}; {} leaves a column as business data",
-                        acta_core::Error::invalid(field, text, why),
-                        self.options.syntax.with(KEEP, "COLUMN")
-                    ),
-                })?;
-            }
+        for (field, column, text) in times_of(&mut item) {
+            *text = self.notation.dates.resolve(column, text).map_err(|why| Fault {
+                cause: format!("{field} {why}"),
+                message: format!(
+                    "{}; {} leaves a column as business data",
+                    acta_core::Error::invalid(field, text, why),
+                    self.options.syntax.with(KEEP, "COLUMN")
+                ),
+            })?;
         }
         let item = item.or(&self.options.defaults);
         let job = item.into_job(self.now).map_err(|error| error.to_string())?;

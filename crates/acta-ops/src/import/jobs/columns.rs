@@ -10,16 +10,24 @@ use acta_core::{Error, Family, Json, Name, Span};
 use crate::import::cells::notation::{self, Given, Notation};
 use crate::import::cells::types::{self, ColumnType, Kind};
 use crate::import::errors::Fault;
-use crate::import::options::{EXACT, LOOSE, MAPPED, Options, field_like, is_known, normalized};
+use crate::import::options::{EXACT, LOOSE, Options, field_like, is_known, normalized};
 use crate::import::reading::{MAX_COLUMNS, Row};
 use crate::import::syntax::{HEADER_ROW, JOB_NAME, KEEP, MAP, Syntax};
 use crate::items::NewItem;
 
+/// Fields that only a mapping sets, so that a column of the same name stays in the payload.
+const MAPPED: [&str; 1] = ["scheduledAt"];
 /// The fields that hold times. Each has a column number that no real column has, under which its notation is tracked.
-pub(crate) const TIMES: [(&str, usize); 3] =
+const TIMES: [(&str, usize); 3] =
     [("runAt", MAX_COLUMNS), ("expiresAt", MAX_COLUMNS + 1), ("scheduledAt", MAX_COLUMNS + 2)];
 /// How many columns the record of an import lists.
 const RECORDED: usize = 100;
+
+/// The times that an item has, each with its field and its column number in [`TIMES`].
+pub(super) fn times_of(item: &mut NewItem) -> impl Iterator<Item = (&'static str, usize, &mut String)> {
+    let times = TIMES.into_iter().zip([&mut item.run_at, &mut item.expires_at, &mut item.scheduled_at]);
+    times.filter_map(|((field, column), text)| Some((field, column, text.as_mut()?)))
+}
 
 /// The headings under which the columns are read, and a warning for each that differs from the file's.
 pub(crate) fn distinct_names(headings: &[String], options: &Options) -> Result<(Vec<String>, Vec<String>), String> {

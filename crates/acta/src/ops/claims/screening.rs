@@ -22,7 +22,7 @@ impl Ledger {
         let outcome = |job: &mut Job| {
             let Ok(schema) = &schema else { return Some(Outcome::Release) };
             let misfit = schema.as_ref().and_then(|schema| failure(schema, job));
-            misfit.or_else(|| undecrypted(&self.encryption().decrypt_job(job).err()?, job, self.clock().now()))
+            misfit.or_else(|| undecrypted(&self.encryption().decrypt_job(job).err()?, job))
         };
         self.withhold(queue, &mut jobs, outcome).await;
         schema.map(|_| jobs)

@@ -1,7 +1,5 @@
 //! The worker's job handler, which runs one process per job.
 
-use std::time::Duration;
-
 use acta::{Context, Ticket};
 use acta_core::interface::{Failure, Interruption, Outcome};
 use acta_core::model::{EndReason, FailureKind};
@@ -15,9 +13,6 @@ use tokio_util::sync::CancellationToken;
 use super::reporter::Notice;
 use crate::jobdef::Jobdef;
 use crate::robot::{Order, Orders, Scratch, Stop, Work, Worked, outcome_after_stop};
-
-/// The delay of a job that could not start, on a server of format 13. Later servers choose the delay themselves.
-const SNOOZE_DELAY: Duration = Duration::from_secs(10);
 
 /// State shared by a worker's handlers.
 pub(super) struct Runner {
@@ -44,9 +39,8 @@ impl Runner {
         let _returning = Returning { runner: self, ticket: ticket.clone() };
         self.attempt(jobdef, &context).await.unwrap_or_else(|error| {
             // A local error costs no attempt: the job may succeed on another machine.
-            let until = context.after(SNOOZE_DELAY);
             self.emit(Notice::Warning(format!("{}: {error:#}; postponed", ticket.id)));
-            Interruption::new(EndReason::NotStarted, format!("{error:#}")).until(until).into()
+            Interruption::new(EndReason::NotStarted, format!("{error:#}")).into()
         })
     }
 
