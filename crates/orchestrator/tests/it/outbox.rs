@@ -60,6 +60,7 @@ fn crash_between_commit_and_delete_creates_no_duplicates() {
 
 /// Cancels and prunes all jobs, and returns their orders.
 fn cancel_and_prune(fixture: &Fixture) -> Vec<(usize, String)> {
+    use acta_core::StoreExt as _;
     use acta_core::interface::{Action, JobQuery, Operation};
     let done = arrived(fixture);
     let store = fixture.store();
