@@ -259,7 +259,7 @@ test("a code works once, on any server, and only with its own state in its own b
 
   await assertRefused(page, 403, NO_ATTEMPT, () => returnWith("0".repeat(32)));
   await assertRefused(page, 502, NO_ANSWER, () => returnWith(stateOf(otherTab)));
-  assert.match(provider.refusals.pop(), /PKCE/);
+  assert.match(provider.refusals.pop(), /code_verifier does not match/);
   await dropSession(page);
   await assertRefused(page, 403, NO_ATTEMPT, () => page.goto(address));
 
