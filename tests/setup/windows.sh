@@ -6,7 +6,7 @@ windows_target=x86_64-pc-windows-gnu
 ensure_wine() {
     require_programs "wine wine64" wine wineserver
     require_programs gcc-mingw-w64-x86-64-win32 x86_64-w64-mingw32-{ar,as,dlltool,gcc}
-    [ -d "$(rustc --print target-libdir --target $windows_target)" ] || on_machine rustup target add $windows_target
+    ensure_target $windows_target
     WINEPREFIX=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/wine")
     # Without the overrides, Wine offers to download Mono and Gecko, and adds entries to the desktop's menus.
     export WINEPREFIX WINEDEBUG=-all,err+all WINEDLLOVERRIDES='mscoree,mshtml,winemenubuilder.exe=;bcryptprimitives=n'
