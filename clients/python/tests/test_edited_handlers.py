@@ -67,7 +67,7 @@ class Program:
 
 
 class Witness:
-    """Runs a program, and checks each wait that ends. A wait's identity is its name and the step that it is in."""
+    """Runs a program, and checks each wait that ends. A wait's identity is its name and the steps that it is in."""
 
     def __init__(self, app, program):
         self.app = app
@@ -77,16 +77,16 @@ class Witness:
         self.takers = defaultdict(set)
 
     async def handle(self, item):
-        await self.run(item, self.program.calls, None)
+        await self.run(item, self.program.calls, ())
 
-    async def run(self, item, calls, step):
+    async def run(self, item, calls, path):
         for call in calls:
             if call.kind == "parallel":
-                await asyncio.gather(*(self.run(item, block, step) for block in call.blocks))
+                await asyncio.gather(*(self.run(item, block, path) for block in call.blocks))
             elif call.kind == "step":
-                await item.aio.step(call.name, lambda call=call: self.run(item, call.blocks[0], call.name))
+                await item.aio.step(call.name, lambda call=call: self.run(item, call.blocks[0], (*path, call.name)))
             else:
-                await self.wait(item, call, (call.name, step))
+                await self.wait(item, call, (*path, call.name))
 
     async def wait(self, item, call, identity):
         now = self.app.hours(item)
