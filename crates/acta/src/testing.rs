@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta_core::interface::{Claim, ClaimOutcome, Claimant, JobQuery, Outcome};
+use acta_core::interface::{Claim, ClaimOutcome, Claimant, Interruption, JobQuery, Outcome};
 use acta_core::loops::worker::Ticket;
 use acta_core::rules::conclusion::{RunFacts, conclude};
 use acta_core::rules::plan::Plan;
@@ -250,12 +250,12 @@ async fn run_call(served: &Served, mut call: Call) -> Result<Vec<(JobId, Outcome
             }
         };
         let Ticket { id, fence } = Ticket::of(job);
-        claims.settle_one(&id, Claimant::fence(fence), outcome.clone()).await?;
+        let answer = claims.settle_one(&id, Claimant::fence(fence), outcome.clone()).await?;
         ran.push(match outcome {
             Outcome::Succeeded(Some(output)) => {
                 (id, Outcome::Succeeded(Some(served.queue.ledger.encryption().decrypt(&output)?)))
             }
-            outcome => (id, outcome.without_reason().into_owned()),
+            outcome => (id, Interruption::of(&outcome).map_or(outcome, |interruption| interruption.became(&answer))),
         });
     }
     Ok(ran)

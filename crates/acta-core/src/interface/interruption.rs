@@ -7,9 +7,9 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Failure, Outcome};
+use super::{Failure, Outcome, SettleAnswer};
 use crate::model::{EndReason, FailureKind, InterruptionDetails, TIMEOUT_CODE};
-use crate::value::{Json, Timestamp};
+use crate::value::{Json, State, Timestamp};
 
 const CODE: &str = "acta.interruption";
 
@@ -31,7 +31,7 @@ pub struct Interruption {
 }
 
 impl Interruption {
-    /// An interruption after which the job may run again at once.
+    /// An interruption that asks for no delay.
     pub fn new(reason: EndReason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into(), code: None, until: None, step: None }
     }
@@ -52,6 +52,14 @@ impl Interruption {
         let Outcome::Failed(failure) = outcome else { return None };
         let details = failure.details.as_ref().filter(|_| failure.code.as_deref() == Some(CODE))?;
         Some(Self { message: failure.message.clone(), ..serde_json::from_str(details.as_str()).ok()? })
+    }
+
+    /// The release, snooze or failure that the ledger has made of it.
+    pub fn became(&self, answer: &SettleAnswer) -> Outcome {
+        if answer.state == State::Failed {
+            return Outcome::Failed(self.failure());
+        }
+        answer.run_at.or(self.until).map_or(Outcome::Release, Outcome::Snooze)
     }
 
     /// What the history records, and what the job fails with once it has no free runs left.

@@ -135,7 +135,7 @@ async fn delivered(
 
 /// The `outcome` label of a settlement.
 fn outcome_label(outcome: &Outcome) -> &'static str {
-    match &*outcome.without_reason() {
+    match outcome {
         Outcome::Succeeded(_) => "succeeded",
         Outcome::Failed(failure) if failure.kind == FailureKind::Business => "business-exception",
         Outcome::Failed(_) => "system-exception",
@@ -146,19 +146,41 @@ fn outcome_label(outcome: &Outcome) -> &'static str {
     }
 }
 
-/// Ends the runs of a wave. Returns its queue, and the label of each settlement.
-fn outcomes(durations: &Durations, wave: &Wave) -> (Namespace, Vec<&'static str>) {
-    durations.end(wave);
-    (wave.namespace.clone(), wave.settlements.iter().map(|settlement| outcome_label(&settlement.outcome)).collect())
+/// What is kept of a settlement until the ledger answers.
+enum Sent {
+    Labelled(&'static str),
+    /// Its label depends on the answer.
+    Interrupted(Interruption),
 }
 
-fn count_settled(namespace: &Namespace, labels: &[&'static str], answers: &[Result<SettleAnswer>]) {
+impl Sent {
+    fn of(Settlement { outcome, .. }: &Settlement) -> Self {
+        Interruption::of(outcome).map_or_else(|| Self::Labelled(outcome_label(outcome)), Self::Interrupted)
+    }
+
+    fn label(&self, answer: &SettleAnswer) -> &'static str {
+        match self {
+            Self::Labelled(label) => label,
+            Self::Interrupted(interruption) => outcome_label(&interruption.became(answer)),
+        }
+    }
+}
+
+/// Ends the runs of a wave. Returns its queue and its settlements.
+fn outcomes(durations: &Durations, wave: &Wave) -> (Namespace, Vec<Sent>) {
+    durations.end(wave);
+    (wave.namespace.clone(), wave.settlements.iter().map(Sent::of).collect())
+}
+
+fn count_settled(namespace: &Namespace, sent: &[Sent], answers: &[Result<SettleAnswer>]) {
     let mut counts: BTreeMap<&'static str, u64> = BTreeMap::new();
-    for (label, _) in labels.iter().zip(answers).filter(|(_, answer)| answer.is_ok()) {
-        *counts.entry(label).or_default() += 1;
+    for (sent, answer) in sent.iter().zip(answers) {
+        if let Ok(answer) = answer {
+            *counts.entry(sent.label(answer)).or_default() += 1;
+        }
     }
     for (label, count) in counts {
-        let tags = [self::labels(namespace), vec![("outcome", label.to_owned())]].concat();
+        let tags = [labels(namespace), vec![("outcome", label.to_owned())]].concat();
         metrics::counter!("acta_jobs_settled_total", &tags).increment(count);
     }
 }
@@ -172,19 +194,19 @@ fn count_claimed(durations: &Durations, namespace: &Namespace, answer: &ClaimAns
 }
 
 async fn settled(
-    (queue, labels): (Namespace, Vec<&'static str>),
+    (queue, sent): (Namespace, Vec<Sent>),
     settle: impl Future<Output = Result<Vec<Result<SettleAnswer>>>> + Send,
 ) -> Result<Vec<Result<SettleAnswer>>> {
-    call("settle", Some(&queue), settle).await.inspect(|answers| count_settled(&queue, &labels, answers))
+    call("settle", Some(&queue), settle).await.inspect(|answers| count_settled(&queue, &sent, answers))
 }
 
 async fn exchanged(
     durations: &Durations,
-    (queue, labels): (Namespace, Vec<&'static str>),
+    (queue, sent): (Namespace, Vec<Sent>),
     exchange: impl Future<Output = Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)>> + Send,
 ) -> Result<(Vec<Result<SettleAnswer>>, ClaimAnswer)> {
-    let (answers, answer) = call(if labels.is_empty() { "claim" } else { "exchange" }, Some(&queue), exchange).await?;
-    count_settled(&queue, &labels, &answers);
+    let (answers, answer) = call(if sent.is_empty() { "claim" } else { "exchange" }, Some(&queue), exchange).await?;
+    count_settled(&queue, &sent, &answers);
     count_claimed(durations, &queue, &answer);
     Ok((answers, answer))
 }

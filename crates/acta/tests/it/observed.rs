@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use crate::common::{Bench, Order, Running};
+use acta::ops::ClaimRequest;
 use acta::{Context, JobError, State};
+use acta_core::interface::{ClaimOutcome, Claimant, Interruption};
+use acta_core::model::EndReason;
 use metrics::{
     Counter, CounterFn, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
@@ -93,4 +96,22 @@ fn calls_errors_and_jobs_are_counted() {
     assert_eq!(sums.of("acta_call_seconds verb=enqueue"), 1);
     assert_eq!(sums.of("acta_call_errors_total verb=enqueue"), 0);
     assert_eq!(sums.of("acta_call_errors_total verb=job"), 1);
+}
+
+#[test]
+fn an_interruption_is_counted_as_what_the_ledger_made_of_it() {
+    for (reason, outcome) in [(EndReason::ShutDown, "release"), (EndReason::MissingKey, "snooze")] {
+        let sums = Sums::default();
+        metrics::with_local_recorder(&sums, || {
+            common::memory(|bench: Bench| async move {
+                let id = bench.ledger.enqueue(&Order::new(0)).await.unwrap().id;
+                let claims = bench.ledger.queue("plain/orders").unwrap().claims();
+                let claimed = claims.claim(&ClaimRequest::new(acta::Label::trusted("robot"))).await.unwrap();
+                assert!(matches!(claimed, ClaimOutcome::Claimed(_)));
+                claims.settle_one(&id, Claimant::fence(1), Interruption::new(reason, "").into()).await.unwrap();
+            });
+        });
+        let counter = format!("acta_jobs_settled_total namespace=orders queue=plain/orders outcome={outcome}");
+        assert_eq!(sums.of(&counter), 1, "{reason:?}");
+    }
 }

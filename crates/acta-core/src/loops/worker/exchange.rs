@@ -7,7 +7,7 @@ use super::shutdown::Phase;
 use super::{Action, Exchanged, Note, Ticket, Worker};
 use crate::interface::{Interruption, Outcome, SettleAnswer};
 use crate::model::MAX_BYTES_PER_CALL;
-use crate::value::{Error, Random, Result, State};
+use crate::value::{Error, Random, Result};
 
 /// The minimum delay before polling for a due job, because the ledger's clock may lag behind ours.
 const MIN_POLL_MS: u64 = 10;
@@ -25,11 +25,8 @@ impl Pending {
     /// The note for listeners. It shows an interruption as the release, snooze or failure that it became.
     pub(super) fn into_note(self, answer: Result<SettleAnswer>) -> Note {
         let outcome = match (Interruption::of(&self.outcome), &answer) {
-            (Some(interruption), Ok(SettleAnswer { state: State::Failed, .. })) => {
-                Outcome::Failed(interruption.failure())
-            }
-            (Some(_), Ok(SettleAnswer { run_at: Some(until), .. })) => Outcome::Snooze(*until),
-            (Some(_), _) => self.outcome.without_reason().into_owned(),
+            (Some(interruption), Ok(answer)) => interruption.became(answer),
+            (Some(_), Err(_)) => self.outcome.without_reason().into_owned(),
             (None, _) => self.outcome,
         };
         match answer {
