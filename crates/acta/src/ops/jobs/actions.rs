@@ -64,7 +64,10 @@ impl From<&Action> for JobAction {
 
 impl From<Amendment> for JobAction {
     fn from(amendment: Amendment) -> Self {
-        Self::Amend(amendment)
+        match amendment {
+            Amendment::Act(action) => Self::Operate(action),
+            amendment => Self::Amend(amendment),
+        }
     }
 }
 
