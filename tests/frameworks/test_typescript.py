@@ -21,13 +21,13 @@ worker.handle("slow", async () => {
 """
 
 WORK = """
-import { worker } from "./jobs.js";
+import { worker } from "./jobs.ts";
 await worker.run({ untilIdle: true });
 """
 
 FAILING = """
-import "./monitoring.js";
-import { worker } from "./jobs.js";
+import "./monitoring.ts";
+import { worker } from "./jobs.ts";
 
 worker.handle("failing", () => {
   throw new RangeError("no such order");
@@ -45,7 +45,7 @@ export const db = new Kysely<{ orders: { id: number } }>({ dialect: new Postgres
 
 PRISMA = """
 import { PrismaPg } from "@prisma/adapter-pg";
-import { PrismaClient } from "./generated/client.js";
+import { PrismaClient } from "./generated/client.ts";
 
 const adapter = new PrismaPg({ connectionString: process.env.ACTA_URL, allowExitOnIdle: true });
 export const prisma = new PrismaClient({ adapter });
@@ -55,7 +55,7 @@ PRISMA_SCHEMA = """
 generator client {
   provider            = "prisma-client"
   output              = "./generated"
-  importFileExtension = "js"
+  importFileExtension = "ts"
 }
 
 datasource db {
@@ -71,7 +71,7 @@ model Order {
 
 PLACE = """
 import assert from "node:assert/strict";
-import { place } from "./RECIPE.js";
+import { place } from "./RECIPE.ts";
 
 await place(1);
 await assert.rejects(place(1), /unique/i);
@@ -82,7 +82,7 @@ await place(2);
 TRANSACTIONS = {
     "with-kysely": """
 import { CompiledQuery } from "kysely";
-import { db } from "./db.js";
+import { db } from "./db.ts";
 
 const inTransaction = (work: Work) =>
   db.transaction().execute((tx) =>
@@ -93,7 +93,7 @@ const inTransaction = (work: Work) =>
   );
 """,
     "with-prisma": """
-import { prisma } from "./db.js";
+import { prisma } from "./db.ts";
 
 const inTransaction = (work: Work) =>
   prisma.$transaction((tx) =>
@@ -108,7 +108,7 @@ const inTransaction = (work: Work) =>
 STEPS = """
 import assert from "node:assert/strict";
 import type { QueryFunction } from "acta-client";
-import { client } from "./jobs.js";
+import { client } from "./jobs.ts";
 
 type Work = (connection: QueryFunction, insert: (id: number) => Promise<unknown>) => Promise<unknown>;
 
@@ -161,8 +161,9 @@ def install(project: Project, *, links: bool = True) -> None:
     project.copy("jobs.ts")
 
 
-def compile_with_types(project: Project, *sources: str) -> None:
-    project.run(f"tsc --strict --skipLibCheck --types node --module nodenext --target es2026 {' '.join(sources)}")
+def check_types(project: Project, *sources: str) -> None:
+    options = "--noEmit --allowImportingTsExtensions --strict --skipLibCheck --types node"
+    project.run(f"tsc {options} --module nodenext --target es2026 {' '.join(sources)}")
 
 
 def check_web_server(project: Project, command: str) -> None:
@@ -186,12 +187,12 @@ def check_transactions(project: Project, recipe: str) -> None:
     project.append("place.ts", PLACE.replace("RECIPE", recipe))
     project.append("work.ts", WORK)
     project.append("steps.ts", TRANSACTIONS[recipe] + STEPS)
-    compile_with_types(project, "place.ts", "work.ts", "steps.ts")
-    project.run("node place.js")
+    check_types(project, "place.ts", "work.ts", "steps.ts")
+    project.run("node place.ts")
     assert sql(project.database, "SELECT id FROM orders ORDER BY id") == ["1", "2"]
-    project.run("node work.js")
+    project.run("node work.ts")
     project.check_shipped(1, 2)
-    project.run("node steps.js")
+    project.run("node steps.ts")
     assert sql(project.database, "SELECT id FROM orders ORDER BY id") == ["1", "2", "3"]
     project.check_nothing_is_left()
 
@@ -200,8 +201,8 @@ def test_express_runs_its_jobs(project: Project) -> None:
     install(project)
     project.copy("server.ts")
     project.append("jobs.ts", SLOW)
-    compile_with_types(project, "server.ts")
-    check_web_server(project, "node server.js")
+    check_types(project, "server.ts")
+    check_web_server(project, "node server.ts")
     assert project.processes[-1].wait(TIMEOUT) == 0
 
 
@@ -247,12 +248,12 @@ def test_prisma_commits_a_job_and_a_step_with_their_orders(project: Project) -> 
 def test_a_serverless_function_enqueues_without_the_binary(project: Project) -> None:
     install(project)
     project.copy("function.ts")
-    project.append("invoke.ts", 'import { place } from "./function.js"; await place(1); process.exit();')
+    project.append("invoke.ts", 'import { place } from "./function.ts"; await place(1); process.exit();')
     project.append("work.ts", WORK)
-    compile_with_types(project, "invoke.ts", "work.ts")
-    project.run("node work.js")
-    project.run("ACTA_ORCHESTRATOR=/missing node invoke.js")
-    project.run("node work.js")
+    check_types(project, "invoke.ts", "work.ts")
+    project.run("node work.ts")
+    project.run("ACTA_ORCHESTRATOR=/missing node invoke.ts")
+    project.run("node work.ts")
     project.check_shipped(1)
 
 
@@ -260,10 +261,10 @@ def test_sentry_gets_a_final_failure(project: Project, sentry_events: list[dict]
     install(project)
     project.copy("monitoring.ts")
     project.append("work.ts", FAILING)
-    compile_with_types(project, "work.ts")
+    check_types(project, "work.ts")
     project.run(f"{BINARY} migrate")
     job_id = project.add("failing")
-    project.run("node work.js")
+    project.run("node work.ts")
 
     assert project.wait_for(job_id, "failed")["attempts"] == 2
     (event,) = sentry_events
