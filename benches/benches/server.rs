@@ -207,15 +207,15 @@ impl Bench {
             std::fs::write(self.folder.path().join("rows.csv"), format!("key,customer,amount\n{}", lines.join("\n")))?;
             self.time_command(
                 &format!("Import of {rows} rows with unique keys"),
-                &format!("buildout add --transactions t{rows} --unique --from rows.csv"),
+                &format!("buildout add --queue transactions/t{rows} --unique --from rows.csv"),
             )?;
         }
         let columns =
             json!({ "customer": { "type": "string", "minLength": 1 }, "amount": { "type": "number", "minimum": 0 } });
         let schema = json!({ "required": ["customer", "amount"], "properties": columns });
         std::fs::write(self.folder.path().join("schema.json"), schema.to_string())?;
-        report::run(&mut self.command("queues set --transactions typed --schema schema.json"))?;
-        self.time_command("The same with a schema", "buildout add --transactions typed --unique --from rows.csv")
+        report::run(&mut self.command("queues set --queue transactions/typed --schema schema.json"))?;
+        self.time_command("The same with a schema", "buildout add --queue transactions/typed --unique --from rows.csv")
     }
 
     /// Tenant 0 gets one start a day, so the limit holds back its backlog.

@@ -14,7 +14,7 @@ test("readers see no actions, and bound tokens only their queues", async (t) => 
   const { server, page } = await open(t, shopServer());
   const details = Object.values(await populate(server));
   const reader = server.cli("tokens", "create", "viewer", "--role", "reader");
-  const bound = server.cli("tokens", "create", "images", "--role", "operator", "--namespace", "thumbnails");
+  const bound = server.cli("tokens", "create", "images", "--role", "operator", "--queue", "plain/thumbnails");
   const lists = [...PAGES, "/jobs?status=failed", "/search?q=INV-1001"].map((path) => `/ui${path}`);
 
   await page.goto("/ui/failures");

@@ -34,7 +34,7 @@ test("encrypted values are marked, show only their readable fields, and cannot b
   const env = { ACTA_ENCRYPTION_KEYS: randomBytes(32).toString("base64"), ACTA_ENCRYPTION_READABLE: "/tenant" };
   const { server, page } = await open(t, new Server({ env }));
   const queue = new Queue(server, "transactions/invoices");
-  const add = () => server.cli("buildout", "add", "--transactions", "invoices", "--payload", '{"tenant":"north","account":"marker-4711"}');
+  const add = () => server.cli("buildout", "add", "--queue", "transactions/invoices", "--payload", '{"tenant":"north","account":"marker-4711"}');
   const [succeeded, failed, pending] = [add(), add(), add()];
   await queue.claim();
   server.cli("buildout", "complete", succeeded, "--fence", "1", "--output", '"marker-4711"');

@@ -51,8 +51,7 @@ def name(queue):
 
 
 def flag(queue):
-    option = {"plain": "--namespace", "transactions": "--transactions", "jobs": "--queue"}[queue.split("/")[0]]
-    return f"{option}={name(queue)}"
+    return f"--queue={queue}"
 
 
 def batch(seed, source, number, queue):

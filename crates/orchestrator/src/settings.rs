@@ -307,11 +307,7 @@ fn read_file(path: &Path) -> Result<SettingsFile> {
 impl QueueArgs {
     /// The selected queue, if any.
     pub(crate) fn namespace(&self) -> Result<Option<Namespace>> {
-        let named =
-            |flag: &Option<String>, bare| flag.as_deref().map(|text| Namespace::parse_as(text, bare)).transpose();
-        Ok(named(&self.queue, Family::JobQueue)?
-            .or(named(&self.transactions, Family::TransactionQueue)?)
-            .or(named(&self.namespace, Family::Plain)?))
+        Ok(self.queue.as_deref().map(|text| Namespace::parse_as(text, Family::JobQueue)).transpose()?)
     }
 
     /// The selected queue. Fails if no flag selects one.

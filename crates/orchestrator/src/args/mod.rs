@@ -274,21 +274,12 @@ pub(crate) struct RunArgs {
     pub(crate) wait: bool,
 }
 
-/// Selects a queue. The flags are mutually exclusive.
+/// Selects a queue.
 #[derive(Clone, Debug, clap::Args)]
-#[group(multiple = false)]
 pub(crate) struct QueueArgs {
     /// Queue: jobs/NAME, transactions/NAME or plain/NAME. A bare name is a job queue
     #[arg(long, value_name = "QUEUE")]
     pub(crate) queue: Option<String>,
-
-    /// Like --queue, but a bare name is a transaction queue
-    #[arg(long, hide = true, value_name = "QUEUE")]
-    pub(crate) transactions: Option<String>,
-
-    /// Like --queue, but a bare name is a plain queue
-    #[arg(long, hide = true, value_name = "NAME")]
-    pub(crate) namespace: Option<String>,
 }
 
 impl Command {

@@ -157,14 +157,6 @@ pub(crate) enum TokensCommand {
         #[arg(long, value_name = "QUEUE", conflicts_with = "grant", value_parser = |text: &str| Namespace::parse_as(text, Family::JobQueue))]
         queue: Vec<Namespace>,
 
-        /// Restrict the roles to this transaction queue; may be repeated
-        #[arg(long, hide = true, value_name = "QUEUE", conflicts_with = "grant", value_parser = |text: &str| Namespace::parse_as(text, Family::TransactionQueue))]
-        transactions: Vec<Namespace>,
-
-        /// Restrict the roles to this plain queue; may be repeated
-        #[arg(long, hide = true, value_name = "NAME", conflicts_with = "grant", value_parser = |text: &str| Namespace::parse_as(text, Family::Plain))]
-        namespace: Vec<Namespace>,
-
         #[command(flatten)]
         why: WhyArgs,
     },

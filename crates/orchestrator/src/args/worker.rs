@@ -6,7 +6,6 @@ use acta_core::{Error, Family, Namespace, Result, Span};
 
 /// Selects a worker's queues. The flags are mutually exclusive.
 #[derive(Debug, clap::Args)]
-#[group(multiple = false)]
 pub(crate) struct WorkerQueueArgs {
     /// Queue: jobs/NAME, transactions/NAME or plain/NAME. A bare name is a job queue [default: those of the jobdefs,
     /// in equal shares]
@@ -15,32 +14,19 @@ pub(crate) struct WorkerQueueArgs {
     /// that proportion instead.
     #[arg(long, value_name = "QUEUE[=WEIGHT]")]
     pub(crate) queue: Vec<String>,
-
-    /// Like --queue, but a bare name is a transaction queue
-    #[arg(long, hide = true, value_name = "QUEUE")]
-    pub(crate) transactions: Vec<String>,
-
-    /// Like --queue, but a bare name is a plain queue
-    #[arg(long, hide = true, value_name = "NAME")]
-    pub(crate) namespace: Vec<String>,
 }
 
 impl WorkerQueueArgs {
     /// The queues in order, each with its weight if it has one.
     pub(crate) fn weighted(&self) -> Result<Vec<(Namespace, Option<u32>)>> {
-        let flags = [
-            (&self.queue, Family::JobQueue),
-            (&self.transactions, Family::TransactionQueue),
-            (&self.namespace, Family::Plain),
-        ];
-        let parse = |text: &str, bare| {
+        let parse = |text: &String| {
             let Some((queue, weight)) = text.split_once('=') else {
-                return Ok((Namespace::parse_as(text, bare)?, None));
+                return Ok((Namespace::parse_as(text, Family::JobQueue)?, None));
             };
             let weight = weight.parse().map_err(|_| Error::invalid("weight", text, "is not like jobs/mail=3"))?;
-            Ok((Namespace::parse_as(queue, bare)?, Some(weight)))
+            Ok((Namespace::parse_as(queue, Family::JobQueue)?, Some(weight)))
         };
-        flags.into_iter().flat_map(|(texts, bare)| texts.iter().map(move |text| parse(text, bare))).collect()
+        self.queue.iter().map(parse).collect()
     }
 }
 

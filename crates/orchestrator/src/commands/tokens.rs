@@ -11,8 +11,8 @@ use crate::settings::Settings;
 
 pub(crate) async fn tokens(settings: &Settings, printer: &Printer, command: TokensCommand) -> Result<Exit> {
     match command {
-        TokensCommand::Create { name, grant, expires, role, queue, transactions, namespace, why } => {
-            let (name, queues) = (Name::new("token", &name)?, [queue, transactions, namespace].concat());
+        TokensCommand::Create { name, grant, expires, role, queue: queues, why } => {
+            let name = Name::new("token", &name)?;
             let created_at = settings.now();
             let expires_at =
                 expires.map(|text| acta_ops::items::timestamp("--expires", &text, created_at, 1)).transpose()?;

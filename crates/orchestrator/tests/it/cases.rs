@@ -15,12 +15,12 @@ fn run(fixture: &Fixture, code: i32, arguments: &[&str]) -> Ended {
 }
 
 fn add(fixture: &Fixture, more: &[&str]) -> String {
-    let arguments = [&["buildout", "add", "--transactions", "t"], more].concat();
+    let arguments = [&["buildout", "add", "--queue", "transactions/t"], more].concat();
     run(fixture, 0, &arguments).out.trim_end().to_owned()
 }
 
 fn claim(fixture: &Fixture, code: i32) -> String {
-    let out = run(fixture, code, &["buildout", "claim", "--transactions", "t", "--robot", "r"]).out;
+    let out = run(fixture, code, &["buildout", "claim", "--queue", "transactions/t", "--robot", "r"]).out;
     out.split('"').nth(3).unwrap_or_default().to_owned()
 }
 
@@ -35,7 +35,7 @@ fn distant_times_are_accepted_and_invalid_ones_rejected() {
         }
         claim(&fixture, 4);
         for wrong in ["10000-01-01T00:00:00Z", "9223372036854775807d", "-1s", "NaN", "1e30", "1e30s", ""] {
-            run(&fixture, 2, &["buildout", "add", "--transactions", "t", &format!("--run-at={wrong}")]);
+            run(&fixture, 2, &["buildout", "add", "--queue", "transactions/t", &format!("--run-at={wrong}")]);
         }
         let past = add(&fixture, &["--run-at", "1970-01-01T00:00:00Z"]);
         assert_eq!(claim(&fixture, 0), past);
@@ -55,7 +55,7 @@ fn reloading_a_batch_adds_no_duplicates() {
             rows
         };
         fixture.write("wave.csv", &rows(300));
-        let load = ["buildout", "add", "--transactions", "t", "--from", "wave.csv", "--unique"];
+        let load = ["buildout", "add", "--queue", "transactions/t", "--from", "wave.csv", "--unique"];
         assert_eq!(run(&fixture, 0, &load).out.lines().count(), 300);
         fixture.write("wave.csv", &rows(800));
         let again = run(&fixture, 0, &load);
@@ -111,8 +111,8 @@ fn pause_applies_to_all_processes_and_names_the_actor() {
         let id = add(&fixture, &["--lane", "north"]);
         add(&fixture, &["--run-at", "1970-01-01T00:00:00Z"]);
         let other = fixture.store();
-        run(&fixture, 0, &["queues", "pause", "--transactions", "t", "--actor", "ann", "--reason", "audit"]);
-        run(&fixture, 0, &["lanes", "pause", "north", "--transactions", "t", "--actor", "bob"]);
+        run(&fixture, 0, &["queues", "pause", "--queue", "transactions/t", "--actor", "ann", "--reason", "audit"]);
+        run(&fixture, 0, &["lanes", "pause", "north", "--queue", "transactions/t", "--actor", "bob"]);
         claim(&fixture, 4);
         let namespace = acta_core::Namespace::transaction_queue("t").unwrap();
         let robot = acta_core::Label::new("robot", "r").unwrap();
@@ -122,13 +122,13 @@ fn pause_applies_to_all_processes_and_names_the_actor() {
             let Ended { out, err, .. } = run(&fixture, 0, arguments);
             format!("{out}{err}")
         };
-        assert!(output(&["queues", "show", "--transactions", "t"]).contains("by ann (audit)"));
-        assert!(output(&["lanes", "show", "north", "--transactions", "t"]).contains("by bob"));
+        assert!(output(&["queues", "show", "--queue", "transactions/t"]).contains("by ann (audit)"));
+        assert!(output(&["lanes", "show", "north", "--queue", "transactions/t"]).contains("by bob"));
         assert!(output(&["jobs", "explain", &id]).contains("by bob; `lanes resume north --queue transactions/t`"));
-        run(&fixture, 0, &["lanes", "resume", "north", "--transactions", "t"]);
+        run(&fixture, 0, &["lanes", "resume", "north", "--queue", "transactions/t"]);
         assert!(output(&["jobs", "explain", &id]).contains("by ann (audit); `queues resume transactions/t`"));
-        run(&fixture, 0, &["queues", "resume", "--transactions", "t"]);
-        assert!(!output(&["queues", "show", "--transactions", "t"]).contains("ann"));
+        run(&fixture, 0, &["queues", "resume", "--queue", "transactions/t"]);
+        assert!(!output(&["queues", "show", "--queue", "transactions/t"]).contains("ann"));
         claim(&fixture, 0);
     }
 }

@@ -52,7 +52,6 @@ fn usage_errors_exit_2_with_a_hint() {
         &["jobs", "list", "--queue", "o'brien"],
         &["jobs", "list", "--queue", "名前"],
         &["jobs", "list", "--queue", ""],
-        &["jobs", "list", "--queue", "a", "--namespace", "b"],
         &["jobs", "list", "--lane", ""],
         &["jobs", "list", "--lane", "a\u{1b}[2J"],
         &["jobs", "list", "--since", "yesterday"],

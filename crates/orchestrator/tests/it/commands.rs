@@ -145,49 +145,52 @@ fn operators_inspect_and_manage_jobs_lanes_and_queues() {
     all.write("rows.csv", "id,amount,lane,key,runAt\n1,\"1,50\",a,K1,\n2,,a,K2,\n3,7,b,,2h\n");
     let mut run = |code, arguments: &[&str]| all.run(code, arguments);
     run(0, &["queues", "list"]);
-    run(0, &["buildout", "add", "--transactions", "t", "--from", "rows.csv"]);
-    run(0, &["buildout", "add", "--namespace", "plain", "--priority", "80", "--payload", "[1]"]);
+    run(0, &["buildout", "add", "--queue", "transactions/t", "--from", "rows.csv"]);
+    run(0, &["buildout", "add", "--queue", "plain/plain", "--priority", "80", "--payload", "[1]"]);
     run(0, &["queues", "list"]);
     run(0, &["queues", "list", "--json"]);
-    run(0, &["queues", "show", "--transactions", "t"]);
+    run(0, &["queues", "show", "--queue", "transactions/t"]);
     run(6, &["queues", "show", "--queue", "t"]);
     run(2, &["queues", "show"]);
-    run(0, &["lanes", "list", "--transactions", "t"]);
-    run(0, &["lanes", "list", "--transactions", "t", "--json"]);
-    run(0, &["lanes", "list", "--transactions", "t", "--limit", "1"]);
+    run(0, &["lanes", "list", "--queue", "transactions/t"]);
+    run(0, &["lanes", "list", "--queue", "transactions/t", "--json"]);
+    run(0, &["lanes", "list", "--queue", "transactions/t", "--limit", "1"]);
     run(6, &["lanes", "list", "--queue", "t"]);
-    run(0, &["lanes", "show", "a", "--transactions", "t"]);
-    run(6, &["lanes", "show", "z", "--transactions", "t"]);
-    run(0, &["lanes", "pause", "a", "--transactions", "t", "--reason", "audit"]);
-    run(0, &["lanes", "pause", "a", "--transactions", "t", "--json"]);
+    run(0, &["lanes", "show", "a", "--queue", "transactions/t"]);
+    run(6, &["lanes", "show", "z", "--queue", "transactions/t"]);
+    run(0, &["lanes", "pause", "a", "--queue", "transactions/t", "--reason", "audit"]);
+    run(0, &["lanes", "pause", "a", "--queue", "transactions/t", "--json"]);
     run(0, &["jobs", "explain", "{0}"]);
     run(0, &["jobs", "explain", "{1}"]);
     run(0, &["jobs", "explain", "{2}"]);
-    run(4, &["buildout", "claim", "--transactions", "t", "--robot", "r"]);
-    run(0, &["lanes", "resume", "a", "--transactions", "t"]);
-    run(6, &["lanes", "resume", "z", "--transactions", "t"]);
-    run(0, &["lanes", "skip", "a", "--transactions", "t", "--dry-run"]);
-    run(0, &["lanes", "skip", "a", "--transactions", "t", "--reason", "broken"]);
-    run(0, &["lanes", "show", "a", "--transactions", "t", "--json"]);
-    run(0, &["queues", "pause", "--namespace", "plain"]);
-    run(4, &["buildout", "claim", "--namespace", "plain", "--robot", "r"]);
+    run(4, &["buildout", "claim", "--queue", "transactions/t", "--robot", "r"]);
+    run(0, &["lanes", "resume", "a", "--queue", "transactions/t"]);
+    run(6, &["lanes", "resume", "z", "--queue", "transactions/t"]);
+    run(0, &["lanes", "skip", "a", "--queue", "transactions/t", "--dry-run"]);
+    run(0, &["lanes", "skip", "a", "--queue", "transactions/t", "--reason", "broken"]);
+    run(0, &["lanes", "show", "a", "--queue", "transactions/t", "--json"]);
+    run(0, &["queues", "pause", "--queue", "plain/plain"]);
+    run(4, &["buildout", "claim", "--queue", "plain/plain", "--robot", "r"]);
     run(0, &["jobs", "explain", "{3}"]);
     run(1, &["doctor"]);
-    run(0, &["queues", "resume", "--namespace", "plain", "--json"]);
+    run(0, &["queues", "resume", "--queue", "plain/plain", "--json"]);
     run(0, &["doctor"]);
-    run(0, &["jobs", "pause", "--transactions", "t", "--dry-run"]);
-    run(2, &["jobs", "pause", "--transactions", "t"]);
+    run(0, &["jobs", "pause", "--queue", "transactions/t", "--dry-run"]);
+    run(2, &["jobs", "pause", "--queue", "transactions/t"]);
     run(2, &["jobs", "pause"]);
     run(2, &["jobs", "pause", "{1}", "--lane", "a"]);
-    run(0, &["jobs", "pause", "--transactions", "t", "--yes", "--reason", "night"]);
+    run(0, &["jobs", "pause", "--queue", "transactions/t", "--yes", "--reason", "night"]);
     run(0, &["jobs", "resume", "{1}", "{2}", "{1}"]);
     run(6, &["jobs", "resume", "{1}", "nobody"]);
     run(0, &["jobs", "cancel", "--lane", "b", "--yes"]);
-    run(0, &["jobs", "restart", "--transactions", "t", "--status", "cancelled", "--since", "1h", "--yes", "--json"]);
+    run(
+        0,
+        &["jobs", "restart", "--queue", "transactions/t", "--status", "cancelled", "--since", "1h", "--yes", "--json"],
+    );
     run(0, &["jobs", "cancel", "--key", "nothing", "--yes"]);
     run(0, &["jobs", "signal", "{1}", "--name", "go"]);
     run(0, &["jobs", "list", "--status", "pending", "--json"]);
-    run(0, &["jobs", "list", "--transactions", "t", "--lane", "a"]);
+    run(0, &["jobs", "list", "--queue", "transactions/t", "--lane", "a"]);
     all.items_are_the_same();
     insta::assert_snapshot!("operators", all.text);
 }
@@ -197,18 +200,18 @@ fn operators_inspect_and_manage_jobs_lanes_and_queues() {
 fn settings_limits_failures_and_workflows_are_alike_everywhere() {
     let mut all = All::new();
     for (code, line) in [
-        (0, "buildout add --transactions t --key a --payload {\"tenant\":1} --timeout 1h"),
-        (0, "buildout add --transactions t --key b --payload {\"tenant\":1}"),
-        (0, "buildout add --transactions t --key c --after {0}"),
-        (2, "buildout add --transactions t --after t-item-absent-1"),
-        (0, "buildout add --transactions t --key a --dry-run"),
-        (0, "limits set one --transactions t --by /tenant --concurrency 1"),
-        (0, "buildout claim --transactions t --robot r --count 9"),
-        (4, "buildout claim --transactions t --robot r"),
+        (0, "buildout add --queue transactions/t --key a --payload {\"tenant\":1} --timeout 1h"),
+        (0, "buildout add --queue transactions/t --key b --payload {\"tenant\":1}"),
+        (0, "buildout add --queue transactions/t --key c --after {0}"),
+        (2, "buildout add --queue transactions/t --after t-item-absent-1"),
+        (0, "buildout add --queue transactions/t --key a --dry-run"),
+        (0, "limits set one --queue transactions/t --by /tenant --concurrency 1"),
+        (0, "buildout claim --queue transactions/t --robot r --count 9"),
+        (4, "buildout claim --queue transactions/t --robot r"),
         (0, "limits list --json"),
         (0, "jobs explain {1} --json"),
         (0, "buildout fail {0} --robot r --business --code E1 --reason wrong --details [1e400]"),
-        (0, "buildout claim --transactions t --robot r"),
+        (0, "buildout claim --queue transactions/t --robot r"),
         (0, "jobs failures --json"),
         (0, "jobs list --search wrong --json"),
         (0, "jobs graph {2} --json"),
@@ -221,14 +224,14 @@ fn settings_limits_failures_and_workflows_are_alike_everywhere() {
         (0, "jobs restart {0} --payload null"),
         (0, "jobs show {0}"),
         (0, "jobs signal {0} --name go --idempotency-key k"),
-        (6, "limits delete two --transactions t"),
-        (0, "limits delete one --transactions t"),
+        (6, "limits delete two --queue transactions/t"),
+        (0, "limits delete one --queue transactions/t"),
         (0, "queues set --queue other --retention 1h --backoff none --apply-retention"),
         (2, "queues set --queue other --fair-by tenant"),
         (6, "schedules pause nightly"),
         (0, "schedules list"),
-        (5, "queues delete --transactions t"),
-        (0, "queues delete --transactions t --force"),
+        (5, "queues delete --queue transactions/t"),
+        (0, "queues delete --queue transactions/t --force"),
     ] {
         all.run(code, &line.split(' ').collect::<Vec<_>>());
     }

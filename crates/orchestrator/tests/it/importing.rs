@@ -11,7 +11,7 @@ fn copy(fixture: &Fixture, input: &str, name: &str) {
 fn add(fixture: &Fixture, arguments: &str) -> Ended {
     let file = arguments.split(' ').next().unwrap();
     copy(fixture, file, file);
-    fixture.run(&format!("buildout add --transactions t --from {arguments}").split(' ').collect::<Vec<_>>())
+    fixture.run(&format!("buildout add --queue transactions/t --from {arguments}").split(' ').collect::<Vec<_>>())
 }
 
 #[test]
@@ -188,13 +188,13 @@ fn a_queue_remembers_its_mapping_until_it_is_deleted() {
     let fixture = Fixture::new();
     fixture.write("a.csv", "Reference,Amount\nA-1,4\n");
     let add = |flags: &str| {
-        fixture.run(&format!("buildout add --transactions t --from a.csv {flags}").split(' ').collect::<Vec<_>>())
+        fixture.run(&format!("buildout add --queue transactions/t --from a.csv {flags}").split(' ').collect::<Vec<_>>())
     };
     assert_eq!(add("--map key=Reference --unique --remember").code, Some(0));
     assert!(add("--remembered").err.contains("skipped as duplicate keys: 1 of 1"));
     assert!(add("--dry-run").err.contains("earlier files had their keys in \"Reference\""));
     assert_eq!(fixture.jobs().len(), 1);
-    fixture.ok("queues delete --transactions t --force");
+    fixture.ok("queues delete --queue transactions/t --force");
     assert!(add("--remembered").err.contains("remembers no import options"));
 }
 

@@ -50,7 +50,7 @@ fn released_ledgers_open_unchanged_and_their_jobs_finish() {
         let expected = std::fs::read_to_string(repository(&format!("{release}/{provider}.expected.jsonl"))).unwrap();
         assert_eq!(fixture.ok("jobs list --json"), expected, "{provider}");
         for number in 1..=6 {
-            fixture.ok(&format!("buildout add --transactions invoices --key INV-{number} --unique --payload 1"));
+            fixture.ok(&format!("buildout add --queue transactions/invoices --key INV-{number} --unique --payload 1"));
         }
         assert_eq!(fixture.jobs().len(), expected.lines().count(), "the keys are still known");
         let finish = |queue: &str, field: &str| -> Vec<Value> {
@@ -60,12 +60,12 @@ fn released_ledgers_open_unchanged_and_their_jobs_finish() {
             }
             items.iter().map(|item| item[field].clone()).collect()
         };
-        assert_eq!(finish("--transactions invoices", "key"), ["INV-3", "INV-4"]);
-        assert_eq!(finish("--transactions invoices", "key"), ["INV-5", "INV-6"]);
+        assert_eq!(finish("--queue transactions/invoices", "key"), ["INV-3", "INV-4"]);
+        assert_eq!(finish("--queue transactions/invoices", "key"), ["INV-5", "INV-6"]);
         // Only the first sample has these queues.
         if release == RELEASES[0] {
-            fixture.ok("lanes resume held --namespace mail");
-            assert_eq!(finish("--namespace mail", "payload"), [2, 3, 1]);
+            fixture.ok("lanes resume held --queue plain/mail");
+            assert_eq!(finish("--queue plain/mail", "payload"), [2, 3, 1]);
             fixture.ok("jobs resume --queue later --status ready --yes");
             assert_eq!(finish("--queue later", "payload"), [2]);
         }
@@ -125,7 +125,8 @@ fn released_attachments_dependencies_debounces_and_waits_go_on() {
         }
 
         let [queue, key] = ["namespace", "dedupKey"].map(|member| find("onDuplicate")[member].as_str().unwrap());
-        let again = format!("buildout add --namespace {queue} --key {key} --unique --on-duplicate replace --payload 9");
+        let again =
+            format!("buildout add --queue plain/{queue} --key {key} --unique --on-duplicate replace --payload 9");
         assert_eq!(fixture.json(&again)[0]["id"], id("onDuplicate"));
         assert_eq!(fixture.json(&format!("jobs show {}", id("onDuplicate")))[0]["payload"], 9);
 
@@ -228,7 +229,7 @@ fn roles_keep_their_privileges(fixture: &Fixture) {
     for line in [
         "jobs list",
         "queues list",
-        "lanes list --transactions invoices",
+        "lanes list --queue transactions/invoices",
         &format!("jobs show {id}"),
         &format!("jobs explain {id}"),
     ] {
@@ -269,7 +270,7 @@ fn work_through_the_migration(fixture: &Fixture) {
     complete(&held);
     assert!(
         fixture
-            .json("jobs list --namespace fleet")
+            .json("jobs list --queue plain/fleet")
             .iter()
             .all(|job| job["attempts"] == 1 && job["finishedAt"].is_string())
     );

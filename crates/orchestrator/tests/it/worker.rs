@@ -585,9 +585,9 @@ fn a_transaction_is_processing_while_its_process_runs() {
     let (there, go) = (shop.pipe("there"), shop.pipe("go"));
     shop.define("work", "echo here > ../../there; read line < ../../go; exit 65", "");
     let added =
-        shop.fixture.run(&["buildout", "add", "--transactions", "work", "--payload", "1", "--job-name", "work"]);
+        shop.fixture.run(&["buildout", "add", "--queue", "transactions/work", "--payload", "1", "--job-name", "work"]);
     let id = JobId::new(added.out.trim()).unwrap();
-    let worker = shop.fixture.start(&["worker", "--transactions", "work", "--robots", "1", "--once"]);
+    let worker = shop.fixture.start(&["worker", "--queue", "transactions/work", "--robots", "1", "--once"]);
     Shop::hear(&there);
     assert_eq!(shop.state(&id), State::Running);
     std::fs::write(&go, "go\n").unwrap();

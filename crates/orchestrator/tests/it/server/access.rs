@@ -10,7 +10,7 @@ use crate::common::{Fixture, PROVIDERS, until};
 /// The method and path template of every route, and a request line for the queue `t`, an import and the job `id`.
 pub(super) fn routes(fixture: &Fixture, server: &Served, id: &str) -> Vec<(String, String)> {
     fixture.write("rows.csv", "note\nconfidential\n");
-    fixture.ok("buildout add --transactions t --from rows.csv");
+    fixture.ok("buildout add --queue transactions/t --from rows.csv");
     let import = format!("/imports/{}", fixture.json("imports list")[0]["id"].as_str().unwrap());
     let values = [
         ("/imports/{id}", &*import),
@@ -43,9 +43,9 @@ pub(super) fn token(fixture: &Fixture, arguments: &str) -> String {
 fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
     let fixture = Fixture::new();
     fixture.write("job.json", r#"{"name": "t", "command": ["true"], "schedule": "@yearly"}"#);
-    let id = fixture.ok("buildout add --transactions t --payload 1");
+    let id = fixture.ok("buildout add --queue transactions/t --payload 1");
     let roles = ["reader", "producer", "robot"].map(|role| (role, token(&fixture, &format!("{role} --role {role}"))));
-    let stranger = token(&fixture, "stranger --role operator --transactions other");
+    let stranger = token(&fixture, "stranger --role operator --queue transactions/other");
     let server = Served::start(&fixture, &["--jobdefs", "job.json"]);
     until("the schedule is registered", || !fixture.json("schedules list").is_empty());
     let mut checked = 0;
@@ -89,7 +89,7 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
 #[test]
 fn a_token_is_hashed_acts_only_for_itself_and_can_be_revoked() {
     let fixture = Fixture::on("file");
-    let id = fixture.ok("buildout add --transactions t --payload 1");
+    let id = fixture.ok("buildout add --queue transactions/t --payload 1");
     let (one, two) = (token(&fixture, "one --role robot"), token(&fixture, "two --role robot"));
     assert!(!std::fs::read_to_string(fixture.path().join("root/.ledger.json")).unwrap().contains(&one[12..]));
     let server = Served::start(&fixture, &[]);
@@ -197,8 +197,8 @@ fn a_bound_token_uses_and_lists_only_the_processors_of_its_queues() {
     let fixture = Fixture::new();
     fixture.write("ours.json", r#"{"name": "book", "queue": "t", "command": ["true"]}"#);
     fixture.write("theirs.json", r#"{"name": "payroll", "command": ["true"]}"#);
-    fixture.ok("buildout add --transactions t --payload 1");
-    let bound = token(&fixture, "bound --role operator --transactions t");
+    fixture.ok("buildout add --queue transactions/t --payload 1");
+    let bound = token(&fixture, "bound --role operator --queue transactions/t");
     let server = Served::start(&fixture, &["--jobdefs", "ours.json", "theirs.json"]);
     let drain =
         |name| server.send("POST Q/drains", &[("authorization", &bound)], &json!({ "processor": name }).to_string());
@@ -223,7 +223,7 @@ fn a_revocation_ends_a_long_poll() {
         });
         fixture.ok("tokens revoke robot");
         until("the token is refused", || server.send("GET Q", &[("authorization", &robot)], "").status == 401);
-        fixture.ok("buildout add --transactions t --payload 1");
+        fixture.ok("buildout add --queue transactions/t --payload 1");
         assert_eq!(poll.join().unwrap().status, 401);
     });
 }
@@ -231,7 +231,7 @@ fn a_revocation_ends_a_long_poll() {
 #[test]
 fn a_token_can_report_only_the_deaths_of_its_own_workers() {
     let fixture = Fixture::new();
-    fixture.ok("buildout add --transactions t --payload 1");
+    fixture.ok("buildout add --queue transactions/t --payload 1");
     let (one, two) = (token(&fixture, "one --role robot"), token(&fixture, "two --role robot"));
     let server = Served::start(&fixture, &[]);
     let claim = |id| server.send("POST Q/claim", &[("authorization", &one), ("acta-worker", id)], r#"{"robot": "r"}"#);

@@ -49,12 +49,13 @@ fn blocked_requests_get_503_while_others_are_served() {
 fn jobs_keep_their_leases_and_are_settled_behind_an_open_claim() {
     let fixture = Fixture::on("postgres");
     fixture.shell("echo >>runs; until [ -e go ]; do sleep 0.05; done; sleep 6", r#", "queue": "t", "lease": "5s""#);
-    fixture.ok("limits set all --transactions t --concurrency 9");
+    fixture.ok("limits set all --queue transactions/t --concurrency 9");
     let server = Served::start(&fixture, &[]);
     let id = server.add();
     server.ok("POST Q/claim", r#"{"robot": "r"}"#);
     server.ok("POST Q/items", r#"{"items": [{"name": "work"}]}"#);
-    let _worker = Running(fixture.start(&["worker", "--transactions", "t", "--robots", "3", "--jobdefs", "job.json"]));
+    let _worker =
+        Running(fixture.start(&["worker", "--queue", "transactions/t", "--robots", "3", "--jobdefs", "job.json"]));
     until("the job runs", || fixture.read("runs") == "\n");
     let _open = keep_open(&fixture, "SELECT count(*) FROM acta.claim('transactions/t', 'sql')");
     until_blocked(&fixture);

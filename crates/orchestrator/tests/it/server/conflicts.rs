@@ -21,7 +21,7 @@ fn run(fixture: &Fixture, line: &str) -> Ended {
 /// Returns the messages.
 fn import(fixture: &Fixture, rows: &str, options: &str) -> String {
     fixture.write("rows.csv", &format!("Vendor;Invoice;Amount\n{rows}"));
-    let ended = run(fixture, &format!("jobs import rows.csv --transactions t --unique {options}"));
+    let ended = run(fixture, &format!("jobs import rows.csv --queue transactions/t --unique {options}"));
     assert_eq!(ended.code, Some(0), "{ended:?}");
     ended.err
 }
@@ -31,7 +31,7 @@ fn latest_import(fixture: &Fixture) -> String {
 }
 
 fn claim(fixture: &Fixture) -> String {
-    fixture.json("buildout claim --transactions t --robot r")[0]["id"].as_str().unwrap().into()
+    fixture.json("buildout claim --queue transactions/t --robot r")[0]["id"].as_str().unwrap().into()
 }
 
 fn fail_next(fixture: &Fixture) -> String {
@@ -42,7 +42,7 @@ fn fail_next(fixture: &Fixture) -> String {
 
 /// The key, the amount and the status of each job.
 fn jobs(fixture: &Fixture) -> Vec<String> {
-    let jobs = fixture.json("jobs export --transactions t --format jsonl");
+    let jobs = fixture.json("jobs export --queue transactions/t --format jsonl");
     let words = |job: &Value| [&job["key"], &job["payload"]["Amount"], &job["status"]].map(Value::to_string);
     jobs.iter().map(|job| words(job).join(" ").replace('"', "")).collect()
 }
@@ -71,11 +71,13 @@ fn a_row_with_other_values_is_named_everywhere_until_it_is_handled() {
         let report = fixture.ok(&format!("jobs export --import {id} --format csv"));
         assert!(report.contains(&named.replace('"', r#""""#)), "{report}");
         fixture.write("report.csv", &report);
-        assert!(run(&fixture, "jobs import report.csv --transactions t --replace-failed").err.contains("no items"));
+        assert!(
+            run(&fixture, "jobs import report.csv --queue transactions/t --replace-failed").err.contains("no items")
+        );
 
         fixture.ok(&format!("imports handle {id} --reason credited"));
         assert!(!has_alert(&fixture) && fixture.ok(&format!("imports show {id}")).contains("credited"));
-        fixture.ok("jobs erase 0041 --transactions t --yes");
+        fixture.ok("jobs erase 0041 --queue transactions/t --yes");
         assert!(!fixture.ok(&format!("imports show {id}")).contains("796,65"), "{}", fixture.provider());
     }
 }
@@ -89,7 +91,7 @@ fn conflicts_within_a_file_and_with_doubtful_or_pruned_values_are_named() {
         assert!(import(&fixture, &format!("Alder;1;{amount}"), BY_INVOICE).contains("conflict: line 2"), "{amount}");
     }
     fixture.ok(&format!("buildout complete {} --robot r", claim(&fixture)));
-    fixture.ok("jobs erase 1 --transactions t --yes");
+    fixture.ok("jobs erase 1 --queue transactions/t --yes");
     assert!(!import(&fixture, "Alder;1;1.200", BY_INVOICE).contains("conflict"));
     assert!(import(&fixture, "Alder;1;7", BY_INVOICE).contains("its job was pruned, and had other values"));
 }
@@ -128,7 +130,7 @@ fn neither_a_restart_nor_a_correction_repeats_a_row_that_has_other_key_columns()
     import(&fixture, "Alder;41;1", BY_BOTH);
     run(&fixture, &format!("jobs restart --import {cancelled} --yes"));
     import(&fixture, "Alder;14;1", BY_INVOICE);
-    let edit = r#"jobs edit 14 --transactions t --payload {"Vendor":"Alder","Invoice":"41","Amount":"1"}"#;
+    let edit = r#"jobs edit 14 --queue transactions/t --payload {"Vendor":"Alder","Invoice":"41","Amount":"1"}"#;
     assert!(run(&fixture, edit).err.contains("its corrected key"));
     assert_eq!(jobs(&fixture), ["41 1 system-exception", "41|Alder 1 pending", "14 1 pending"]);
 }
@@ -151,9 +153,10 @@ fn a_file_with_only_repeats_gets_a_conflict_when_another_files_jobs_are_cancelle
 fn a_row_is_known_under_other_key_columns_after_any_change_to_its_job() {
     let edit = |vendor: &str, invoice: &str| {
         let payload = json!({ "Vendor": vendor, "Invoice": invoice, "Amount": "10" });
-        format!("jobs edit 17 --transactions t --payload {payload}")
+        format!("jobs edit 17 --queue transactions/t --payload {payload}")
     };
-    let erase = ["jobs cancel 17 --transactions t", "jobs erase 17 --transactions t --yes"].map(String::from);
+    let erase =
+        ["jobs cancel 17 --queue transactions/t", "jobs erase 17 --queue transactions/t --yes"].map(String::from);
     for changes in [&[edit("A", "71")][..], &[edit("B", "17")], &erase] {
         let fixture = Fixture::new();
         import(&fixture, "A;17;10", BY_INVOICE);
@@ -162,7 +165,7 @@ fn a_row_is_known_under_other_key_columns_after_any_change_to_its_job() {
         }
         let before = jobs(&fixture);
         fixture.write("wider.csv", "Vendor;Invoice;Amount;Note\nA;17;10,00;x");
-        let said = run(&fixture, &format!("jobs import wider.csv --transactions t --unique {BY_BOTH}")).err;
+        let said = run(&fixture, &format!("jobs import wider.csv --queue transactions/t --unique {BY_BOTH}")).err;
         assert!(said.contains("conflict: line 2") && jobs(&fixture) == before, "{changes:?}: {said}");
         import(&fixture, "C;17;3", &format!("{BY_BOTH} --as-written Invoice"));
         assert_eq!(jobs(&fixture).len(), before.len() + 1, "{changes:?}");
@@ -172,10 +175,11 @@ fn a_row_is_known_under_other_key_columns_after_any_change_to_its_job() {
 #[test]
 fn a_row_is_known_under_renamed_headings_and_a_key_that_no_import_gave() {
     let fixture = Fixture::new();
-    fixture.ok(r#"jobs add --transactions t --key 2 --unique --payload {"Vendor":"A","Invoice":"2","Amount":"5"}"#);
+    fixture
+        .ok(r#"jobs add --queue transactions/t --key 2 --unique --payload {"Vendor":"A","Invoice":"2","Amount":"5"}"#);
     import(&fixture, "A;1;10\nA;2;5", BY_BOTH);
     fixture.write("renamed.csv", "Lieferant;Rechnung;Amount\nA;1;10");
-    fixture.ok("jobs import renamed.csv --transactions t --unique --map key=Lieferant --map key=Rechnung");
+    fixture.ok("jobs import renamed.csv --queue transactions/t --unique --map key=Lieferant --map key=Rechnung");
     assert_eq!(jobs(&fixture), ["2 5 pending", "1|A 10 pending"]);
 }
 
@@ -209,7 +213,7 @@ fn a_further_key_column_adds_only_the_other_vendors_invoice() {
         import(&fixture, "Birch;7;1", BY_INVOICE);
         import(&fixture, "Alder;1001;12", &format!("{BY_BOTH} --as-written Invoice"));
         fixture.write("renamed.csv", "Creditor;Invoice;Amount\nBirch;1001;980");
-        fixture.ok("jobs import renamed.csv --transactions t --unique --map key=Creditor --map key=Invoice");
+        fixture.ok("jobs import renamed.csv --queue transactions/t --unique --map key=Creditor --map key=Invoice");
         assert_eq!(jobs(&fixture).len(), 4, "{}", fixture.provider());
     }
 }
@@ -230,13 +234,13 @@ fn no_row_of_a_cancelled_import_runs_again_unless_it_is_asked_for() {
         fixture.ok(&format!("buildout release {released} --robot r"));
         assert_eq!(claim(&fixture), same, "{}", fixture.provider());
 
-        let bulk = run(&fixture, "jobs restart --transactions t --yes");
+        let bulk = run(&fixture, "jobs restart --queue transactions/t --yes");
         assert!(bulk.err.contains("their import was cancelled: 3 jobs"), "{bulk:?}");
         import(&fixture, "A;retried;2\nA;released;2", BY_INVOICE);
         fixture.ok(&format!("jobs restart {failed}"));
         let pending: Vec<_> = jobs(&fixture).into_iter().filter(|job| job.ends_with("pending")).collect();
         assert_eq!(pending, ["failed 1 pending", "retried 2 pending", "released 2 pending"]);
-        assert_eq!(fixture.json("buildout claim --transactions t --robot r --count 9").len(), 3);
+        assert_eq!(fixture.json("buildout claim --queue transactions/t --robot r --count 9").len(), 3);
     }
 }
 
@@ -260,7 +264,7 @@ fn a_cancel_takes_the_rows_that_its_file_has_revived_and_tells_the_files_that_co
         import(&fixture, rows, BY_BOTH);
     }
     fixture.ok(&format!("buildout release {running} --robot r"));
-    let claimed = fixture.json("buildout claim --transactions t --robot r --count 9");
+    let claimed = fixture.json("buildout claim --queue transactions/t --robot r --count 9");
     assert_eq!(claimed.iter().map(|job| &job["key"]).collect::<Vec<_>>(), ["2|A"]);
     let cancelled = &fixture.jobs()[1].job.identity.id;
     assert!(run(&fixture, &format!("jobs restart {cancelled}")).err.contains("has taken its place"));
@@ -270,8 +274,8 @@ fn a_cancel_takes_the_rows_that_its_file_has_revived_and_tells_the_files_that_co
 fn the_key_of_a_row_without_a_recorded_table_moves_too() {
     let fixture = Fixture::new();
     fixture.write("rows.jsonl", r#"{"key": "R-81", "payload": {"Invoice": "R-81", "Amount": 1}}"#);
-    fixture.ok("jobs import rows.jsonl --transactions t --unique");
-    fixture.ok(r#"jobs edit R-81 --transactions t --payload {"Invoice":"R-18","Amount":1}"#);
+    fixture.ok("jobs import rows.jsonl --queue transactions/t --unique");
+    fixture.ok(r#"jobs edit R-81 --queue transactions/t --payload {"Invoice":"R-18","Amount":1}"#);
     assert_eq!(jobs(&fixture), ["R-18 1 pending"]);
 }
 
@@ -306,13 +310,13 @@ fn a_corrected_key_moves_unless_it_is_taken() {
                 .contains("comes from Invoice")
         );
         fixture.ok(&format!("jobs restart {restarted} --payload {}", payload("R-18")));
-        fixture.ok(&format!("jobs edit R-83 --transactions t --payload {}", payload("R-38")));
+        fixture.ok(&format!("jobs edit R-83 --queue transactions/t --payload {}", payload("R-38")));
         for (invoice, outcome) in [("R-18", "its corrected key"), ("R-28", "1 replaced")] {
             fixture.write(
                 "report.csv",
                 &format!("id,payload.Vendor,payload.Invoice,payload.Amount\n{reported},A,{invoice},1"),
             );
-            let said = run(&fixture, "jobs import report.csv --transactions t --replace-failed").err;
+            let said = run(&fixture, "jobs import report.csv --queue transactions/t --replace-failed").err;
             assert!(said.contains(outcome), "{said}");
         }
         let unmended = import(&fixture, "A;R-81;1\nA;R-82;1,0\nA;R-83;1", BY_INVOICE);

@@ -29,7 +29,7 @@ fn the_controls_work_over_http_on_every_provider() {
         assert_eq!(added["replaced"], true);
         assert_eq!(server.ok(&format!("GET /jobs/{id}/explanation"), "")["reason"], "lane-held");
         assert!(fixture.ok("alerts").contains("Its head has failed and holds the lane"));
-        assert_eq!(fixture.json("lanes show l0 --transactions t").len(), 2);
+        assert_eq!(fixture.json("lanes show l0 --queue transactions/t").len(), 2);
 
         server.ok(&format!("POST /jobs/{}/skip", ids[0]), "{}");
         let claimed = server.ok("POST Q/claim", r#"{"robot": "r", "lease": "1h"}"#)["items"][0].clone();
@@ -55,7 +55,7 @@ fn the_controls_work_over_http_on_every_provider() {
             _ => fixture.database_url().unwrap(),
         };
         fixture.ok(&format!("copy --from {from} --to sqlite:copy/acta.db"));
-        let skipped = fixture.ok("lanes skip l1 --transactions t --root copy --provider sqlite");
+        let skipped = fixture.ok("lanes skip l1 --queue transactions/t --root copy --provider sqlite");
         assert!(skipped.contains("no longer holds its lane"), "{skipped}");
     }
 }
@@ -63,17 +63,17 @@ fn the_controls_work_over_http_on_every_provider() {
 #[test]
 fn a_process_is_killed_by_the_timeout_of_its_queue() {
     for command in [
-        "worker --transactions t --robots 1 --once --jobdefs work.json",
-        "drain --transactions t --processor work.json",
-        "drain --transactions t --processor work.json --wave-size 2",
+        "worker --queue transactions/t --robots 1 --once --jobdefs work.json",
+        "drain --queue transactions/t --processor work.json",
+        "drain --queue transactions/t --processor work.json --wave-size 2",
     ] {
         let fixture = Fixture::new();
         fixture.write(
             "work.json",
             r#"{"name": "work", "queue": "t", "command": ["sh", "-c", "trap '' TERM; sleep 600"]}"#,
         );
-        fixture.ok("queues set --transactions t --timeout 2s --max-attempts 1");
-        let id = fixture.ok("buildout add --transactions t --job-name work");
+        fixture.ok("queues set --queue transactions/t --timeout 2s --max-attempts 1");
+        let id = fixture.ok("buildout add --queue transactions/t --job-name work");
         let ended = fixture.run(&command.split(' ').collect::<Vec<_>>());
         let job = fixture.json(&format!("jobs show {}", id.trim())).remove(0);
         assert_eq!(

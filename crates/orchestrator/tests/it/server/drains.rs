@@ -75,10 +75,10 @@ fn a_drain_survives_a_kill_and_can_be_cancelled() {
 #[test]
 fn an_unanswered_item_fails_and_a_missing_program_costs_no_attempt() {
     let fixture = Fixture::new();
-    fixture.ok("queues set --transactions t --backoff none");
-    fixture.ok("buildout add --transactions t --payload 1");
-    fixture.ok("buildout add --transactions t --payload 2 --run-at 1h30m");
-    let drain = || fixture.run(&["drain", "--transactions", "t", "--processor", "job.json", "--wave-size", "5"]);
+    fixture.ok("queues set --queue transactions/t --backoff none");
+    fixture.ok("buildout add --queue transactions/t --payload 1");
+    fixture.ok("buildout add --queue transactions/t --payload 2 --run-at 1h30m");
+    let drain = || fixture.run(&["drain", "--queue", "transactions/t", "--processor", "job.json", "--wave-size", "5"]);
     fixture.write("job.json", r#"{"name": "work", "command": ["no-such-program"]}"#);
     assert_eq!((drain().code, fixture.jobs()[0].job.standing.attempts), (Some(2), 0));
     fixture.shell("echo '{}'", "");
@@ -132,11 +132,11 @@ fn an_item_that_crashes_the_processor_fails_alone() {
         let fixture = Fixture::new();
         let script = r#"jq -nc 'inputs | if .payload == 1 then error("crash") else {id, outcome: "succeeded"} end'"#;
         fixture.shell(script, "");
-        fixture.ok(&format!("queues set --transactions t --backoff none --max-attempts {attempts}"));
+        fixture.ok(&format!("queues set --queue transactions/t --backoff none --max-attempts {attempts}"));
         for payload in 0..4 {
-            fixture.ok(&format!("buildout add --transactions t --payload {payload}"));
+            fixture.ok(&format!("buildout add --queue transactions/t --payload {payload}"));
         }
-        fixture.run(&["drain", "--transactions", "t", "--processor", "job.json", "--wave-size", "4"]);
+        fixture.run(&["drain", "--queue", "transactions/t", "--processor", "job.json", "--wave-size", "4"]);
         let succeeded: Vec<_> =
             fixture.jobs().iter().map(|found| found.job.standing.state == acta_core::State::Succeeded).collect();
         assert_eq!(succeeded, [true, false, true, true], "with {attempts} attempts");

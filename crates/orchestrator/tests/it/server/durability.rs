@@ -76,7 +76,7 @@ fn after_a_crash_at_any_write_of_a_claim_two_keys_never_get_one_job() {
     for write in 1.. {
         let fixture = Fixture::on("file");
         for _ in 0..2 {
-            fixture.ok("buildout add --transactions t --payload 1");
+            fixture.ok("buildout add --queue transactions/t --payload 1");
         }
         let mut doomed = fixture.command(&SERVE);
         doomed.args(["--no-maintenance", "--no-scheduler"]).env("ACTA_FAILPOINT", format!("rename:{write}"));

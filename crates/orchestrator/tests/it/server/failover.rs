@@ -30,7 +30,7 @@ fn a_promotion_loses_nothing_and_needs_no_restart() {
     fixture.ok(&format!("migrate --database-url {url}"));
     fixture.shell(r#"echo "$(cat)" >>done"#, r#", "queue": "t", "lease": "5s""#);
     let servers = [(); 2].map(|()| Served::start(&fixture, &["--database-url", &url]));
-    let worker = "worker --transactions t --robots 3 --jobdefs job.json";
+    let worker = "worker --queue transactions/t --robots 3 --jobdefs job.json";
     let mut processes = [worker, worker, &format!("outbox relay --source {url}")]
         .map(|line| Running(fixture.command(&["--database-url", &url]).args(line.split(' ')).spawn().unwrap()));
     let produce = |number: usize| {

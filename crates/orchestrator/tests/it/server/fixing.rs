@@ -42,7 +42,8 @@ fn a_file_corrects_a_job_with_saved_steps_only_after_a_choice() {
         assert_eq!(preview["warnings"], json!([r#"these steps run again: "tax" in 1 job"#]));
         assert_eq!(server.send("POST Q/items?keepSteps=true", &[], row).status, 400);
 
-        let (desktop, add) = (Desktop::anonymous(&server.url), "buildout add --transactions t --key K --payload 1000");
+        let (desktop, add) =
+            (Desktop::anonymous(&server.url), "buildout add --queue transactions/t --key K --payload 1000");
         desktop.expect(2, &format!("{add} --start-over"));
         let ended = desktop.run(&format!("{add} --replace-failed --start-over"));
         assert!(ended.err.contains("these steps run again"), "{ended:?}");
@@ -92,7 +93,7 @@ fn failures_are_found_corrected_and_handled_on_every_provider() {
 
         let report = fixture.ok(&format!("jobs export --group {}", group["id"].as_str().unwrap()));
         fixture.write("report.csv", &report.replace(",-7", ",7"));
-        let import = ["buildout", "add", "--transactions", "t", "--from", "report.csv", "--replace-failed"];
+        let import = ["buildout", "add", "--queue", "transactions/t", "--from", "report.csv", "--replace-failed"];
         assert!(fixture.run(&[&import[..], &["--dry-run"]].concat()).err.contains("0 new, 3 replaced, 0 skipped"));
         assert!(fixture.run(&import).err.contains("0 new, 3 replaced, 0 skipped"));
         assert!(fixture.run(&import).err.contains("0 new, 0 replaced, 3 skipped"));
@@ -162,7 +163,8 @@ fn a_restricted_token_sees_and_fixes_only_its_own_failures() {
     let server = Served::start(&fixture, &[]);
     let (own, other) = (reject(&server, "Q", 1), reject(&server, "/queues/transactions/other", 2));
     let token = |arguments: &str| format!("Bearer {}", fixture.ok(&format!("tokens create {arguments}")).trim());
-    let (operator, producer) = (token("o --role operator --transactions t"), token("p --grant add=transactions/t"));
+    let (operator, producer) =
+        (token("o --role operator --queue transactions/t"), token("p --grant add=transactions/t"));
     let send = |token: &str, line: &str, body: &str| server.send(line, &[("authorization", token)], body);
     assert_eq!(send(&operator, "GET /failures", "").json["failed"], 1);
     assert_eq!(send(&operator, "GET /jobs?q=firm", "").json["scanned"]["jobs"], 1);

@@ -7,7 +7,7 @@ use crate::common::{Fixture, until};
 #[test]
 fn each_right_opens_only_its_routes_and_shows_no_payload() {
     let fixture = Fixture::new();
-    let id = fixture.ok(r#"buildout add --transactions t --payload "confidential""#);
+    let id = fixture.ok(r#"buildout add --queue transactions/t --payload "confidential""#);
     let server = Served::start(&fixture, &[]);
     let mut lines: Vec<_> = routes(&fixture, &server, id.trim()).into_iter().map(|(_, line)| line).collect();
     lines.extend([format!("POST /jobs/{}/signal", id.trim()), format!("GET /ui/jobs/{}", id.trim())]);
@@ -46,7 +46,7 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
 fn rights_differ_by_queue() {
     let fixture = Fixture::new();
     let [own, other, watched, _] = ["t", "t", "watched", "managed"]
-        .map(|queue| fixture.ok(&format!("buildout add --transactions {queue} --payload 1")).trim().to_owned());
+        .map(|queue| fixture.ok(&format!("buildout add --queue transactions/{queue} --payload 1")).trim().to_owned());
     let grants = "consume=transactions/t --grant add=jobs/out --grant read=transactions/watched --grant operate=transactions/managed";
     let token = token(&fixture, &format!("mixed --grant {grants}"));
     let server = Served::start(&fixture, &[]);
@@ -76,7 +76,7 @@ fn naming_a_queue_opens_no_job_of_another() {
     let fixture = Fixture::new();
     let server = Served::start(&fixture, &[]);
     let [own, other] = ["t", "other"].map(|queue| {
-        let id = fixture.ok(&format!("buildout add --transactions {queue} --payload 1"));
+        let id = fixture.ok(&format!("buildout add --queue transactions/{queue} --payload 1"));
         server.ok(&format!("POST /queues/transactions/{queue}/claim"), r#"{"robot": "r"}"#);
         id.trim().to_owned()
     });
@@ -112,7 +112,7 @@ fn a_grant_that_could_be_misread_is_refused() {
         ("--grant add=t", "transactions/NAME"),
         ("--grant write", "consume"),
         ("--grant metrics=jobs/t", "whole ledger"),
-        ("--grant add --transactions t", "cannot be used with"),
+        ("--grant add --queue transactions/t", "cannot be used with"),
         ("--grant add --expires 2020-01-01T00:00:00Z", "not in the future"),
     ] {
         let ended = fixture.run(&format!("tokens create x {flags}").split(' ').collect::<Vec<_>>());

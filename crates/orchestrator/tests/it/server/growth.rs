@@ -159,8 +159,8 @@ fn one_round_of_maintenance_prunes_everything_and_finishes_a_deletion() {
 fn commands_list_every_large_job_although_pages_are_short() {
     let fixture = Fixture::on("sqlite");
     fixture.write("rows.jsonl", &format!("{}\n", json!({ "lane": "a", "payload": "x".repeat(1_000_000) })).repeat(20));
-    fixture.ok("buildout add --transactions t --from rows.jsonl");
-    for line in ["jobs list --limit 25", "lanes show a --transactions t"] {
+    fixture.ok("buildout add --queue transactions/t --from rows.jsonl");
+    for line in ["jobs list --limit 25", "lanes show a --queue transactions/t"] {
         let jobs = fixture.json(line);
         assert_eq!(jobs.iter().filter(|job| job["payload"].as_str().map(str::len) == Some(1_000_000)).count(), 20);
     }
@@ -174,7 +174,7 @@ fn commands_list_every_large_job_although_pages_are_short() {
 fn successes_and_keys_are_set_apart_from_the_retention() {
     let fixture = Fixture::on("sqlite");
     let server = Served::start(&fixture, &[]);
-    fixture.ok("queues set --transactions t --success-retention 0s");
+    fixture.ok("queues set --queue transactions/t --success-retention 0s");
     let settings = server.ok("PATCH Q", r#"{"keyRetention": "0s"}"#)["settings"].take();
     assert_eq!(settings, json!({ "successRetention": "0s", "keyRetention": "0s" }));
     let add =

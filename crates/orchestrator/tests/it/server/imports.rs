@@ -22,14 +22,16 @@ fn rows_without_a_name_run_whether_the_robot_or_the_file_comes_first() {
         fixture.shell("true", r#", "queue": "transactions/t""#);
         fixture.write("rows.csv", "key,amount\nA,1\nB,2\n");
         let server = Served::start(&fixture, &[]);
-        let worker =
-            format!("worker --server {} --token-file token --transactions t --jobdefs job.json --robots 1", server.url);
-        fixture.ok("buildout add --transactions t --from rows.csv");
+        let worker = format!(
+            "worker --server {} --token-file token --queue transactions/t --jobdefs job.json --robots 1",
+            server.url
+        );
+        fixture.ok("buildout add --queue transactions/t --from rows.csv");
         fixture.ok(&format!("{worker} --once"));
         assert_eq!(fixture.json("imports list")[0]["counts"]["succeeded"], 2, "{provider}");
 
         let _robot = Running(fixture.start(&worker.split(' ').collect::<Vec<_>>()));
-        let again = run(&fixture, "buildout add --transactions t --from rows.csv");
+        let again = run(&fixture, "buildout add --queue transactions/t --from rows.csv");
         assert!(again.err.contains("the same file was already sent") && again.err.contains("by operator"), "{again:?}");
         let id = fixture.json("imports list")[0]["id"].as_str().unwrap().to_owned();
         until("the import has finished", || fixture.ok(&format!("imports show {id}")).contains("2 succeeded"));
@@ -63,10 +65,10 @@ fn a_job_that_bypasses_the_schema_fails_at_its_claim_and_is_corrected_in_a_repor
     for provider in PROVIDERS.into_iter().chain(["server"]) {
         let fixture = Fixture::on(provider);
         fixture.write("schema.json", SCHEMA);
-        fixture.ok("queues set --transactions t --schema schema.json");
-        fixture.ok("queues set --transactions t --reset");
+        fixture.ok("queues set --queue transactions/t --schema schema.json");
+        fixture.ok("queues set --queue transactions/t --reset");
         let bad = r#"{"amount":"4.10","account":"0042"}"#;
-        let refused = run(&fixture, &format!("buildout add --transactions t --payload {bad}"));
+        let refused = run(&fixture, &format!("buildout add --queue transactions/t --payload {bad}"));
         if let Some(url) = fixture.database_url() {
             sql(&url, &format!("SELECT acta.enqueue('transactions/t', '{bad}')::text")).unwrap();
             assert!(
@@ -75,10 +77,14 @@ fn a_job_that_bypasses_the_schema_fails_at_its_claim_and_is_corrected_in_a_repor
         } else {
             fixture.put("transactions/t", bad);
         }
-        let good = fixture.ok(r#"buildout add --transactions t --payload {"amount":1}"#);
+        let good = fixture.ok(r#"buildout add --queue transactions/t --payload {"amount":1}"#);
         fixture.ok(&format!(r#"jobs edit {} --payload {{"amount":2}}"#, good.trim()));
         assert!(fixture.ok(&format!("jobs show {}", good.trim())).contains(r#"previous payload {"amount":1}"#));
-        assert_eq!(fixture.json("buildout claim --transactions t --robot r")[0]["payload"]["amount"], 2, "{provider}");
+        assert_eq!(
+            fixture.json("buildout claim --queue transactions/t --robot r")[0]["payload"]["amount"],
+            2,
+            "{provider}"
+        );
         let message = fixture.jobs().remove(0).job.detail.exception.unwrap().message;
         assert!(
             refused.code == Some(2) && refused.err.contains(&message["the payload ".len()..]),
@@ -87,7 +93,7 @@ fn a_job_that_bypasses_the_schema_fails_at_its_claim_and_is_corrected_in_a_repor
 
         let report = fixture.ok("jobs export --status failed").replace("0042", "42");
         fixture.write("report.csv", &report.replace(",4.10,", ",-1,"));
-        let correct = "buildout add --transactions t --from report.csv --replace-failed";
+        let correct = "buildout add --queue transactions/t --from report.csv --replace-failed";
         assert!(run(&fixture, correct).err.contains("in line 2 does not fit"), "{provider}");
         fixture.write("report.csv", &report);
         let preview = run(&fixture, &format!("{correct} --dry-run")).err;
@@ -106,16 +112,17 @@ fn rows_get_no_name_that_could_be_wrong_and_no_more_runs_than_the_jobdef_allows(
     fixture.shell("echo run >> runs; exit 1", r#", "queue": "transactions/t", "maxAttempts": 1"#);
     fixture.write("other.json", r#"{"name": "other", "queue": "transactions/t", "command": ["true"]}"#);
     fixture.write("rows.csv", "key,amount\nA,1\n");
-    let work = |jobdef| run(&fixture, &format!("worker --transactions t --jobdefs {jobdef} --robots 1 --once")).code;
-    fixture.ok("queues set --transactions t --backoff none");
-    fixture.ok("buildout add --transactions t --from rows.csv");
+    let work =
+        |jobdef| run(&fixture, &format!("worker --queue transactions/t --jobdefs {jobdef} --robots 1 --once")).code;
+    fixture.ok("queues set --queue transactions/t --backoff none");
+    fixture.ok("buildout add --queue transactions/t --from rows.csv");
     work("job.json");
     assert_eq!(
         (fixture.read("runs"), &fixture.json("jobs list")[0]["status"]),
         ("run\n".into(), &json!("system-exception"))
     );
     assert_eq!(work("other.json"), Some(4));
-    assert!(run(&fixture, "buildout add --transactions t --from rows.csv").err.contains("they run other, work"));
+    assert!(run(&fixture, "buildout add --queue transactions/t --from rows.csv").err.contains("they run other, work"));
     assert_eq!(work("other.json"), Some(4));
 }
 
@@ -123,10 +130,10 @@ fn rows_get_no_name_that_could_be_wrong_and_no_more_runs_than_the_jobdef_allows(
 fn a_doubtful_row_neither_adds_an_invoice_again_nor_restarts_it() {
     let fixture = Fixture::new();
     fixture.write("rows.csv", "key,amount\n0042,1.200\n");
-    let id = fixture.ok("buildout add --transactions t --from rows.csv --unique");
-    fixture.ok("buildout claim --transactions t --robot r");
+    let id = fixture.ok("buildout add --queue transactions/t --from rows.csv --unique");
+    fixture.ok("buildout claim --queue transactions/t --robot r");
     fixture.ok(&format!("buildout fail {} --fence 1 --reason no --business", id.trim()));
-    let correct = "buildout add --transactions t --from rows.csv --unique --replace-failed";
+    let correct = "buildout add --queue transactions/t --from rows.csv --unique --replace-failed";
     for (row, expected) in [("42,7", "with leading zeros"), ("0042,1200", "was 1.200 and is now 1200")] {
         fixture.write("rows.csv", &format!("key,amount\n{row}\n"));
         let ended = run(&fixture, correct);
@@ -145,12 +152,13 @@ fn a_report_from_a_text_editor_can_remove_a_separator_but_no_required_text() {
     let fixture = Fixture::new();
     let members = json!({ "customer": { "type": "string" }, "note": { "type": "string" } });
     fixture.write("schema.json", &json!({ "properties": members, "required": ["customer", "note"] }).to_string());
-    fixture.ok("queues set --transactions t --schema schema.json");
-    let id = fixture.ok(r#"buildout add --transactions t --payload {"customer":"Alder","note":"","amount":"7.500"}"#);
-    fixture.ok("buildout claim --transactions t --robot r");
+    fixture.ok("queues set --queue transactions/t --schema schema.json");
+    let id =
+        fixture.ok(r#"buildout add --queue transactions/t --payload {"customer":"Alder","note":"","amount":"7.500"}"#);
+    fixture.ok("buildout claim --queue transactions/t --robot r");
     fixture.ok(&format!("buildout fail {} --fence 1 --reason no --business", id.trim()));
     let report = fixture.ok("jobs export --status failed").replace(",7.500,", ",7500,");
-    let correct = "buildout add --transactions t --from report.csv --replace-failed";
+    let correct = "buildout add --queue transactions/t --from report.csv --replace-failed";
     for empty in ["", " "] {
         fixture.write("report.csv", &report.replace("Alder", empty));
         let refused = run(&fixture, correct);
@@ -168,13 +176,13 @@ fn a_worker_that_runs_imported_rows_leaves_other_items_without_a_name() {
         let fixture = Fixture::on(provider);
         fixture.shell("true", r#", "queue": "transactions/t""#);
         fixture.write("rows.csv", "key,amount\nA,1\n");
-        fixture.ok("buildout add --transactions t --from rows.csv");
+        fixture.ok("buildout add --queue transactions/t --from rows.csv");
         let _robot =
-            Running(fixture.start(&["worker", "--transactions", "t", "--jobdefs", "job.json", "--robots", "1"]));
+            Running(fixture.start(&["worker", "--queue", "transactions/t", "--jobdefs", "job.json", "--robots", "1"]));
         let states = || fixture.jobs().iter().map(|found| found.job.standing.state.word()).collect::<Vec<_>>();
         until("the row has run", || states() == ["succeeded"]);
-        fixture.ok("buildout add --transactions t --payload 1");
-        fixture.ok("buildout add --transactions t --payload 2 --job-name work");
+        fixture.ok("buildout add --queue transactions/t --payload 1");
+        fixture.ok("buildout add --queue transactions/t --payload 2 --job-name work");
         until("the named item has run", || states()[2] == "succeeded");
         assert_eq!((states()[1], fixture.jobs()[1].job.standing.attempts), ("ready", 0), "{provider}");
     }
@@ -183,7 +191,7 @@ fn a_worker_that_runs_imported_rows_leaves_other_items_without_a_name() {
 /// Imports a table with unique keys into `transactions/t`, and returns the messages.
 fn import(fixture: &Fixture, table: &str, options: &str) -> String {
     fixture.write("rows.csv", table);
-    run(fixture, format!("jobs import rows.csv --transactions t --unique {options}").trim()).err
+    run(fixture, format!("jobs import rows.csv --queue transactions/t --unique {options}").trim()).err
 }
 
 fn payloads(fixture: &Fixture, status: &str) -> serde_json::Value {
@@ -218,7 +226,7 @@ fn the_right_file_replaces_the_cancelled_rows_of_a_wrong_one_but_not_the_booked(
     for (provider, options) in [("sqlite", ""), ("file", "--replace-failed"), ("postgres", ""), ("server", "")] {
         let fixture = Fixture::on(provider);
         import(&fixture, "key,a\nA,1\nB,1\nC,1", "");
-        let booked = fixture.json("buildout claim --transactions t --robot r")[0]["id"].take();
+        let booked = fixture.json("buildout claim --queue transactions/t --robot r")[0]["id"].take();
         fixture.ok(&format!("buildout complete {} --fence 1", booked.as_str().unwrap()));
         fixture.ok("jobs cancel C");
         let right = "key,a\nA,2\nB,2\nC,2";
@@ -228,7 +236,7 @@ fn the_right_file_replaces_the_cancelled_rows_of_a_wrong_one_but_not_the_booked(
         assert!(fixture.ok(&format!("imports cancel {} --yes", wrong.as_str().unwrap())).contains("1 cancelled"));
         import(&fixture, right, options);
         assert_eq!(payloads(&fixture, "pending"), json!([["B", "2"], ["C", "2"]]), "{provider}");
-        let again = fixture.json("buildout claim --transactions t --robot r")[0]["id"].take();
+        let again = fixture.json("buildout claim --queue transactions/t --robot r")[0]["id"].take();
         fixture.ok(&format!("buildout complete {} --fence 1", again.as_str().unwrap()));
         assert!(run(&fixture, &format!("jobs restart {cancelled}")).err.contains("has taken its place"), "{provider}");
     }
@@ -253,9 +261,9 @@ fn a_correction_that_the_options_or_the_column_settle_is_never_taken_for_a_respe
     ] {
         let fixture = Fixture::new();
         fixture.write("schema.json", &format!(r#"{{"properties": {{"a": {schema}}}}}"#));
-        fixture.ok("queues set --transactions t --schema schema.json");
+        fixture.ok("queues set --queue transactions/t --schema schema.json");
         import(&fixture, &format!("key;a\nA;{first}"), first_options);
-        let id = fixture.json("buildout claim --transactions t --robot r")[0]["id"].take();
+        let id = fixture.json("buildout claim --queue transactions/t --robot r")[0]["id"].take();
         fixture.ok(&format!("buildout fail {} --fence 1 --reason no --business", id.as_str().unwrap()));
         let said = import(&fixture, &format!("key;a\nA;{second}"), &format!("--replace-failed --dry-run {options}"));
         assert!(said.contains(expected), "{first} as {second} {options}: {said}");
@@ -267,7 +275,7 @@ fn rows_get_the_new_name_of_a_renamed_jobdef_or_are_rescued_by_the_queues_defaul
     let fixture = Fixture::new();
     let work = |file: &str, name: &str| {
         fixture.write(file, &json!({ "name": name, "queue": "transactions/t", "command": ["true"] }).to_string());
-        run(&fixture, &format!("worker --transactions t --jobdefs {file} --robots 1 --once")).code
+        run(&fixture, &format!("worker --queue transactions/t --jobdefs {file} --robots 1 --once")).code
     };
     for name in ["old", "newer", "new"] {
         work("job.json", name);
@@ -285,8 +293,8 @@ fn a_cancelled_row_is_restarted_only_if_no_other_has_taken_its_place() {
     for provider in PROVIDERS.into_iter().chain(["server"]) {
         let fixture = Fixture::on(provider);
         fixture.write("wrong.csv", "key,a\nA,1\n0041,1\nB,1\n7,1\n007,1");
-        fixture.ok("jobs import wrong.csv --transactions t");
-        let booked = fixture.json("buildout claim --transactions t --robot r")[0]["id"].take();
+        fixture.ok("jobs import wrong.csv --queue transactions/t");
+        let booked = fixture.json("buildout claim --queue transactions/t --robot r")[0]["id"].take();
         fixture.ok(&format!("buildout complete {} --fence 1", booked.as_str().unwrap()));
         let wrong = fixture.json("imports list")[0]["id"].as_str().unwrap().to_owned();
         fixture.ok(&format!("imports cancel {wrong} --yes"));
@@ -304,7 +312,7 @@ fn erasing_a_cancelled_row_leaves_neither_its_lane_nor_its_key_on_postgres() {
     let fixture = Fixture::on("postgres");
     import(&fixture, "key,lane,a\nA,Alder,1", "");
     fixture.ok(&format!("imports cancel {} --yes", fixture.json("imports list")[0]["id"].as_str().unwrap()));
-    fixture.ok("jobs erase --transactions t --yes");
+    fixture.ok("jobs erase --queue transactions/t --yes");
     let left = sql(&fixture.database_url().unwrap(), "SELECT name FROM acta.lanes UNION ALL SELECT key FROM acta.keys");
     assert_eq!(left.unwrap().len(), 0);
 }

@@ -12,7 +12,7 @@ use crate::common::{Fixture, PROVIDERS, Running, until};
 #[ignore = "needs PostgreSQL"]
 fn every_claimer_obeys_a_limit_and_learns_its_name() {
     for fixture in PROVIDERS.map(Fixture::on) {
-        fixture.ok("limits set tenants --transactions t --by /a~1b/0 --concurrency 1");
+        fixture.ok("limits set tenants --queue transactions/t --by /a~1b/0 --concurrency 1");
         let server = Served::start(&fixture, &[]);
         // Pairs that fall into one partition.
         let payloads = [
@@ -31,7 +31,7 @@ fn every_claimer_obeys_a_limit_and_learns_its_name() {
             || claim().json["items"].as_array().unwrap().iter().map(|item| item["id"].clone()).collect::<Vec<_>>();
         assert_eq!(claimed(), [0, 2, 4].map(id), "{}", fixture.provider());
         assert!(claim().headers["acta-limit"].to_str().unwrap().contains("tenants"));
-        let refused = fixture.run(&["buildout", "claim", "--transactions", "t", "--robot", "r"]);
+        let refused = fixture.run(&["buildout", "claim", "--queue", "transactions/t", "--robot", "r"]);
         assert!(refused.code == Some(4) && refused.err.contains("tenants"), "{refused:?}");
         if let Some(url) = fixture.database_url() {
             assert_eq!(
@@ -41,10 +41,10 @@ fn every_claimer_obeys_a_limit_and_learns_its_name() {
         }
         let explanation = fixture.ok(&format!("jobs explain {}", id(1)));
         assert!(explanation.contains("tenants") && explanation.contains(id(0)), "{explanation}");
-        fixture.ok("limits set tenants --transactions t --partition 7 --concurrency 2");
+        fixture.ok("limits set tenants --queue transactions/t --partition 7 --concurrency 2");
         assert_eq!(claimed(), [id(3)]);
         server.ok("DELETE Q/limits/tenants", "");
-        fixture.ok("limits set slow --transactions t --rate 1/1h");
+        fixture.ok("limits set slow --queue transactions/t --rate 1/1h");
         assert_eq!(claimed(), [id(1)]);
         assert_eq!(claim().status, 204);
     }

@@ -17,8 +17,8 @@ fn concurrent_changes_of_different_settings_are_all_kept() {
         for round in 2..22 {
             let (count, span) = (round.to_string(), format!("{round}m"));
             let commands = [["--lease", &span], ["--retention", &span], ["--max-attempts", &count]]
-                .map(|[flag, value]| fixture.start(&["queues", "set", "--transactions", "t", flag, value]));
-            let limit = fixture.start(&["limits", "set", "all", "--transactions", "t", "--concurrency", &count]);
+                .map(|[flag, value]| fixture.start(&["queues", "set", "--queue", "transactions/t", flag, value]));
+            let limit = fixture.start(&["limits", "set", "all", "--queue", "transactions/t", "--concurrency", &count]);
             server.ok("PATCH Q", &format!(r#"{{"maxLostLeases": {round}}}"#));
             for ended in commands.into_iter().chain([limit]).map(wait) {
                 assert_eq!(ended.code, Some(0), "{ended:?}");
@@ -108,7 +108,7 @@ fn both_interfaces_write_the_same_audit_log() {
 fn a_job_behind_a_full_limit_is_explained_as_limited() {
     for fixture in PROVIDERS.map(Fixture::on) {
         let server = Served::start(&fixture, &[]);
-        fixture.ok("limits set all --transactions t --concurrency 1");
+        fixture.ok("limits set all --queue transactions/t --concurrency 1");
         let [running, waiting] = [server.add(), server.add()];
         server.ok("POST Q/claim", r#"{"robot": "r"}"#);
         let printed = fixture.json(&format!("jobs explain {waiting}")).remove(0);
@@ -135,7 +135,7 @@ fn import_hints_use_the_syntax_of_their_interface_and_leave_user_text_alone() {
     let file = "Max Attempts\n--keep going\n";
     assert!(send("?keep=Max+Attempts", file).status < 300, "the hint works as written");
     fixture.write("rows.csv", file);
-    let refused = fixture.run(&["buildout", "add", "--transactions", "t", "--from", "rows.csv"]);
+    let refused = fixture.run(&["buildout", "add", "--queue", "transactions/t", "--from", "rows.csv"]);
     assert!(refused.err.contains("--keep 'Max Attempts'"), "{refused:?}");
 }
 
@@ -145,8 +145,8 @@ fn every_qualified_spelling_names_the_same_queue_everywhere() {
     let server = Served::start(&fixture, &[]);
     for (spellings, bare) in [
         (&["jobs/q", "queues/q"][..], "--queue q"),
-        (&["transactions/q"], "--transactions q"),
-        (&["plain/q"], "--namespace q"),
+        (&["transactions/q"], "--queue transactions/q"),
+        (&["plain/q"], "--queue plain/q"),
     ] {
         for spelling in spellings {
             let id = fixture.ok(&format!("buildout add --queue {spelling} --payload 1")).trim().to_owned();
@@ -168,7 +168,7 @@ fn a_robot_learns_of_the_namesakes_that_its_token_may_use() {
     for queue in ["jobs/t", "plain/t"] {
         fixture.ok(&format!("buildout add --queue {queue} --payload 1"));
     }
-    let refused = fixture.run(&["buildout", "claim", "--transactions", "t", "--robot", "r"]);
+    let refused = fixture.run(&["buildout", "claim", "--queue", "transactions/t", "--robot", "r"]);
     assert!(refused.err.contains("did you mean jobs/t or plain/t?"), "{refused:?}");
     let token = fixture.ok("tokens create robot --grant consume=transactions/t --grant consume=queues/t");
     let (server, token) = (Served::start(&fixture, &[]), format!("Bearer {}", token.trim()));
@@ -182,15 +182,15 @@ fn an_attribute_reaches_the_robot_from_every_way_to_add() {
     const TICK: &str = "2031-03-04T09:00:00.000Z";
     for fixture in PROVIDERS.map(Fixture::on) {
         let server = Served::start(&fixture, &[]);
-        fixture.ok(&format!("buildout add --transactions t --payload 1 --scheduled-at {TICK}"));
+        fixture.ok(&format!("buildout add --queue transactions/t --payload 1 --scheduled-at {TICK}"));
         let body = format!(r#"{{"items": [{{"payload": 1, "scheduledAt": "{TICK}"}}]}}"#);
         server.ok("POST Q/items", &body);
         assert!(server.send("POST Q/items", &[("idempotency-key", "k")], &body).status < 300);
         fixture.write("rows.jsonl", &format!(r#"{{"payload": 1, "scheduledAt": "{TICK}"}}"#));
-        fixture.ok("buildout add --transactions t --from rows.jsonl");
+        fixture.ok("buildout add --queue transactions/t --from rows.jsonl");
         fixture.write("rows.csv", "Day,Amount\n04.03.2031 09:00,1\n");
         fixture
-            .ok("buildout add --transactions t --from rows.csv --map scheduledAt=Day --date-format dmy --timezone UTC");
+            .ok("buildout add --queue transactions/t --from rows.csv --map scheduledAt=Day --date-format dmy --timezone UTC");
         assert_eq!(each(&server.ok("POST Q/claim", r#"{"robot": "r", "count": 9}"#), "scheduledAt"), [TICK; 5]);
     }
 }

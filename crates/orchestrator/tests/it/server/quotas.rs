@@ -52,14 +52,14 @@ fn only_the_holder_of_a_job_holds_its_limit_and_an_operator_ends_that() {
     };
     claim();
     assert_eq!(hold(&first, r#""fence": 1, "duration": "1h""#)["code"], "refused");
-    fixture.ok("limits set api --transactions t --share-with other --concurrency 9");
+    fixture.ok("limits set api --queue transactions/t --share-with other --concurrency 9");
     assert_eq!(hold(&first, r#""fence": 2, "duration": "1h""#)["code"], "lease-lost");
     assert_eq!(hold(&second, r#""fence": 0, "duration": "1h""#)["code"], "lease-lost");
     assert_eq!(hold(&first, r#""fence": 1, "duration": "32d""#)["code"], "invalid");
     let until = hold(&first, r#""fence": 1, "duration": "1h""#)["until"].as_str().unwrap().to_owned();
     assert!(claim().headers["acta-limit"].to_str().unwrap().contains(&until));
     assert!(fixture.ok(&format!("jobs explain {second}")).contains("limit api is held by a handler"));
-    fixture.ok("limits resume api --transactions other");
+    fixture.ok("limits resume api --queue transactions/other");
     assert_eq!(claim().json["items"][0]["id"], second);
 }
 
@@ -67,7 +67,7 @@ fn only_the_holder_of_a_job_holds_its_limit_and_an_operator_ends_that() {
 #[ignore = "needs PostgreSQL"]
 fn a_full_queue_can_be_retried_and_its_outbox_rows_wait() {
     let fixture = Fixture::on("postgres");
-    fixture.ok("queues set --transactions t --max-backlog 1");
+    fixture.ok("queues set --queue transactions/t --max-backlog 1");
     let (server, url) = (Served::start(&fixture, &[]), fixture.database_url().unwrap());
     let sql = |script: &str| acta_testkit::postgres::sql(&url, script);
     let enqueue = r#"SELECT id FROM acta.enqueue('transactions/t', '1', metadata => '{"a": "b"}', cost => 2)"#;
@@ -86,7 +86,7 @@ fn a_full_queue_can_be_retried_and_its_outbox_rows_wait() {
     let _relay = Running(fixture.start(&["outbox", "relay", "--source", &url]));
     let staged = || sql("SELECT namespace FROM acta_outbox").unwrap();
     until("the other queue's row is delivered", || staged() == ["transactions/t"]);
-    fixture.ok("queues set --transactions t --max-backlog none");
+    fixture.ok("queues set --queue transactions/t --max-backlog none");
     until("the waiting row is delivered", || staged().is_empty());
     assert_eq!(fixture.jobs().len(), 4);
 }

@@ -142,8 +142,8 @@ fn the_certificate_that_openssl_makes_for_a_server_can_be_trusted_as_it_is() {
 fn each_right_opens_only_its_commands_and_shows_no_payload() {
     let office = Fixture::new();
     office.write("job.json", r#"{"name": "t", "queue": "transactions/t", "command": ["true"], "schedule": "@yearly"}"#);
-    let id =
-        office.ok(r#"buildout add --transactions t --lane a --key confidential --run-at 1h --payload "confidential""#);
+    let id = office
+        .ok(r#"buildout add --queue transactions/t --lane a --key confidential --run-at 1h --payload "confidential""#);
     let server = Served::start(&office, &["--jobdefs", "job.json", "--robots", "0"]);
     until("the schedule is registered", || !office.json("schedules list").is_empty());
     let lines = [
@@ -193,7 +193,7 @@ fn each_right_opens_only_its_commands_and_shows_no_payload() {
         let (desktop, mut opened) =
             (Desktop::new(&office, &server.url, &format!("t{index} --grant {grant}")), Vec::new());
         for line in lines {
-            let ended = desktop.run(&line.replace(" Q", " --transactions t").replace("ID", id.trim()));
+            let ended = desktop.run(&line.replace(" Q", " --queue transactions/t").replace("ID", id.trim()));
             let shown = format!("{}{}{}", ended.out, ended.err, desktop.folder.read("report.csv"));
             assert!(
                 !shown.contains("confidential") && !shown.contains("@yearly") && ended.code != Some(2),

@@ -12,14 +12,14 @@ fn a_shorter_retention_reaches_finished_jobs_on_request() {
         let fixture = Fixture::on(provider);
         let server = Served::start(&fixture, &[]);
         fixture.ok(&format!("jobs cancel {}", server.add()));
-        fixture.ok("queues set --transactions t --retention 365d");
+        fixture.ok("queues set --queue transactions/t --retention 365d");
         let before = fixture.jobs()[0].job.standing.finished_at.map(|at| at.plus_ms(365 * 86_400_000));
-        let set = fixture.run(&["queues", "set", "--transactions", "t", "--retention", "1s"]);
+        let set = fixture.run(&["queues", "set", "--queue", "transactions/t", "--retention", "1s"]);
         assert!(set.err.contains("--apply-retention") && fixture.jobs()[0].job.standing.prune_at == before, "{set:?}");
         if by_http {
             server.ok("PUT Q?applyRetention=true", r#"{"retention": "1s"}"#);
         } else {
-            fixture.ok("queues set --transactions t --apply-retention");
+            fixture.ok("queues set --queue transactions/t --apply-retention");
         }
         until("the job is pruned", || fixture.jobs().is_empty());
     }
@@ -29,7 +29,7 @@ fn a_shorter_retention_reaches_finished_jobs_on_request() {
 #[ignore = "needs PostgreSQL"]
 fn a_server_without_maintenance_deletes_expired_receipts() {
     let fixture = Fixture::on("postgres");
-    fixture.ok("queues set --transactions t --retention 1d");
+    fixture.ok("queues set --queue transactions/t --retention 1d");
     let url = fixture.database_url().unwrap();
     sql(&url, "INSERT INTO acta.records VALUES ('claim', 'expired', '[]', 1), ('claim', 'kept', '[]', 9e12)").unwrap();
     let _server = Served::start(&fixture, &["--no-maintenance", "--no-scheduler"]);

@@ -11,7 +11,7 @@ fn demand_and_durations_are_published() {
     let server = Served::start(&fixture, &[]);
     assert_eq!(server.ok("GET Q/demand", ""), json!({ "demand": 0 }));
     let ids = [(); 5].map(|()| server.add());
-    fixture.ok("limits set all --transactions t --concurrency 3");
+    fixture.ok("limits set all --queue transactions/t --concurrency 3");
     server.ok("POST Q/claim", r#"{"robot": "r", "count": 2}"#);
     let ends = [(&ids[0], "succeeded"), (&ids[1], "release")]
         .map(|(id, outcome)| json!({ "id": id, "fence": 1, "outcome": outcome }));

@@ -34,25 +34,27 @@ fn commands_with_the_key_store_no_plain_text() {
         fixture.shell("cat > $ACTA_RESULT_FILE", r#", "queue": "transactions/t""#);
         fixture
             .write("schema.json", r#"{"required": ["acta.encrypted"], "properties": {"amount": {"type": "number"}}}"#);
-        fixture.ok("queues set --transactions t --schema schema.json");
+        fixture.ok("queues set --queue transactions/t --schema schema.json");
         fixture.write("rows.csv", &format!("key,tenant,account,amount\nA,north,{MARKER},4.10\nB,south,{MARKER},1\n"));
-        let import = "buildout add --transactions t --from rows.csv --job-name work --unique";
+        let import = "buildout add --queue transactions/t --from rows.csv --job-name work --unique";
         fixture.write("plain.json", r#"{"type": "object"}"#);
-        fixture.ok("queues set --transactions checked --schema plain.json");
-        assert!(run(&fixture, "buildout add --transactions checked").err.contains("schema cannot check it"));
-        fixture.ok("queues set --transactions fair --fair-by /region");
-        assert!(run(&fixture, "buildout add --transactions fair").err.contains("/region is not readable"));
+        fixture.ok("queues set --queue transactions/checked --schema plain.json");
+        assert!(run(&fixture, "buildout add --queue transactions/checked").err.contains("schema cannot check it"));
+        fixture.ok("queues set --queue transactions/fair --fair-by /region");
+        assert!(run(&fixture, "buildout add --queue transactions/fair").err.contains("/region is not readable"));
         fixture.ok(&format!("{import} --dry-run"));
         let ids = fixture.ok(import);
         assert!(run(&fixture, &format!("{import} --replace-failed")).err.contains("cannot correct encrypted"));
         let ids: Vec<_> = ids.lines().collect();
         assert!(
-            fixture.ok("buildout claim --transactions t --robot r").contains(&format!(r#""{MARKER}","amount":4.10"#))
+            fixture
+                .ok("buildout claim --queue transactions/t --robot r")
+                .contains(&format!(r#""{MARKER}","amount":4.10"#))
         );
         fixture.ok(&format!("buildout complete {} --fence 1 --output {MARKER:?}", ids[0]));
         fixture.ok(&format!("jobs edit {} --payload {MARKER:?}", ids[1]));
         fixture.ok(&format!("jobs signal {} --name go --payload {MARKER:?}", ids[1]));
-        fixture.ok("worker --robots 1 --transactions t --jobdefs job.json --once");
+        fixture.ok("worker --robots 1 --queue transactions/t --jobdefs job.json --once");
         for id in ids {
             assert_eq!(fixture.json(&format!("jobs show {id}"))[0]["output"], MARKER);
         }
@@ -75,15 +77,17 @@ fn a_process_without_the_key_neither_runs_an_encrypted_job_nor_imports_beside_it
     let fixture = Fixture::new();
     set_keys(&fixture);
     fixture.shell("cat > $ACTA_RESULT_FILE", r#", "queue": "transactions/t""#);
-    let id = fixture.ok(&format!("buildout add --transactions t --job-name work --payload {MARKER:?}"));
+    let id = fixture.ok(&format!("buildout add --queue transactions/t --job-name work --payload {MARKER:?}"));
     fixture.write("orchestrator.toml", "[encryption]");
-    assert!(run(&fixture, "buildout add --transactions t").err.contains("has no keys"));
+    assert!(run(&fixture, "buildout add --queue transactions/t").err.contains("has no keys"));
     fixture.write("orchestrator.toml", "");
     assert!(
-        run(&fixture, "worker --robots 1 --transactions t --jobdefs job.json --once").err.contains("lacks its key")
+        run(&fixture, "worker --robots 1 --queue transactions/t --jobdefs job.json --once")
+            .err
+            .contains("lacks its key")
     );
     for (line, message) in [
-        ("drain --transactions t --processor job.json", "lacks its key"),
+        ("drain --queue transactions/t --processor job.json", "lacks its key"),
         ("buildout complete ID --fence 1 --output 1", "lacks its key"),
         ("jobs signal ID --name go --payload 1", "it is encrypted"),
     ] {
@@ -132,9 +136,9 @@ fn a_secret_reaches_its_program_but_not_the_ledger() {
         assert!(printed.contains(expected) && !printed.contains(MARKER), "{printed}");
     }
     assert_eq!(fixture.read("seen"), format!("{MARKER}-1 {MARKER}-2\n"));
-    let id = fixture.ok("buildout add --transactions t --payload 1");
+    let id = fixture.ok("buildout add --queue transactions/t --payload 1");
     let wave = r#"echo $ONE; echo "{$ONE"; jq -c '{id, outcome: "succeeded", output: env.TWO}'"#;
-    start(wave, "drain --transactions t --processor job.json --wave-size 2");
+    start(wave, "drain --queue transactions/t --processor job.json --wave-size 2");
     assert_eq!(fixture.json(&format!("jobs show {}", id.trim()))[0]["output"], "***");
     assert!(!has_marker(&fixture, "root"));
 }
@@ -145,16 +149,17 @@ fn erasing_a_job_takes_its_log_its_files_and_its_on_failure_job() {
     for provider in PROVIDERS.into_iter().chain(["server"]) {
         let fixture = Fixture::on(provider);
         fixture.shell("tee $ACTA_OUTPUT_DIR/copy >&2; exit 65", r#", "queue": "transactions/t""#);
-        fixture.ok("queues set --transactions t --on-failure work");
+        fixture.ok("queues set --queue transactions/t --on-failure work");
         for (key, payload) in [("A", MARKER), ("B", "kept"), ("C", MARKER)] {
-            fixture.ok(&format!("buildout add --transactions t --job-name work --key {key} --payload {payload:?}"));
+            fixture
+                .ok(&format!("buildout add --queue transactions/t --job-name work --key {key} --payload {payload:?}"));
         }
-        fixture.ok("worker --robots 1 --transactions t --jobdefs job.json --once");
+        fixture.ok("worker --robots 1 --queue transactions/t --jobdefs job.json --once");
         assert_eq!(run(&fixture, "jobs erase --key A").code, Some(2));
         assert!(run(&fixture, "jobs erase --key A --yes").err.contains("the on-failure job of"));
-        fixture.ok("jobs cancel --transactions t.on-failure --yes");
+        fixture.ok("jobs cancel --queue transactions/t.on-failure --yes");
         fixture.ok("jobs erase --key A --yes");
-        fixture.ok(&format!("jobs erase --transactions t --search {MARKER} --yes"));
+        fixture.ok(&format!("jobs erase --queue transactions/t --search {MARKER} --yes"));
         let left: Vec<_> = fixture.json("jobs list").iter().map(|job| job["key"].clone()).collect();
         assert_eq!(json!(left), json!(["B", "B"]), "{provider}");
         assert!(fixture.ok("audit --json").contains("erase 1 job of transactions/t: "));
@@ -172,15 +177,17 @@ fn erasing_a_job_takes_its_log_its_files_and_its_on_failure_job() {
 #[test]
 fn a_failed_workflow_is_erased_in_one_command_with_the_breakers_message() {
     let fixture = Fixture::on("file");
-    fixture.ok("queues set --transactions t --breaker 5 --max-attempts 1");
-    let first = fixture.ok("buildout add --transactions t");
-    (0..3).fold(first.clone(), |last, _| fixture.ok(&format!("buildout add --transactions t --after {}", last.trim())));
-    fixture.ok("buildout claim --transactions t --robot r");
+    fixture.ok("queues set --queue transactions/t --breaker 5 --max-attempts 1");
+    let first = fixture.ok("buildout add --queue transactions/t");
+    (0..3).fold(first.clone(), |last, _| {
+        fixture.ok(&format!("buildout add --queue transactions/t --after {}", last.trim()))
+    });
+    fixture.ok("buildout claim --queue transactions/t --robot r");
     fixture.ok(&format!("buildout fail {} --fence 1 --reason {MARKER}", first.trim()));
-    fixture.ok("jobs cancel --transactions t --yes");
+    fixture.ok("jobs cancel --queue transactions/t --yes");
     assert!(fixture.read("root/.ledger.json").contains(MARKER));
     assert!(run(&fixture, &format!("jobs erase {} --yes", first.trim())).err.contains("its workflow needs it"));
-    fixture.ok("jobs erase --transactions t --yes");
+    fixture.ok("jobs erase --queue transactions/t --yes");
     assert!(fixture.jobs().is_empty() && !has_marker(&fixture, "root"));
 }
 

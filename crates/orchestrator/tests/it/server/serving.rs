@@ -40,9 +40,9 @@ fn the_right_to_consume_a_queue_is_enough_to_handle_its_failures() {
         let send = |line, body| server.send(line, &[("authorization", &token)], body);
         assert_eq!(send("POST Q/on-failure", "{}").status, 204);
         assert_eq!(send("POST Q.on-failure/items", r#"{"items": [{}]}"#).status, 403);
-        fixture.ok("queues set --transactions t --reset");
-        let id = fixture.ok("buildout add --transactions t --key INV-1 --payload 1.10 --metadata tenant=north");
-        fixture.ok("buildout claim --transactions t --robot r");
+        fixture.ok("queues set --queue transactions/t --reset");
+        let id = fixture.ok("buildout add --queue transactions/t --key INV-1 --payload 1.10 --metadata tenant=north");
+        fixture.ok("buildout claim --queue transactions/t --robot r");
         fixture.ok(&format!("buildout fail {} --fence 1 --business --reason unknown", id.trim()));
         let report = send("POST Q.on-failure/claim", r#"{"robot": "r", "wait": "60s"}"#);
         let item = &report.json["items"][0];

@@ -32,7 +32,7 @@ fn sign_in(fixture: &Fixture, group: &str, length: &str) -> String {
 fn on_every_route_a_session_has_the_rights_of_a_token_with_its_grants() {
     let fixture = Fixture::new();
     fixture.write("orchestrator.toml", SETTINGS);
-    let id = fixture.ok("buildout add --transactions t --payload 1");
+    let id = fixture.ok("buildout add --queue transactions/t --payload 1");
     let server = Served::closed(&fixture, &[]);
     let mut lines: Vec<_> = routes(&fixture, &server, id.trim()).into_iter().map(|(_, line)| line).collect();
     lines.retain(|line| !["GET /healthz", "GET /readyz", "GET /openapi.json"].contains(&line.as_str()));
@@ -83,7 +83,7 @@ fn a_session_works_on_every_server_and_the_audit_log_names_its_person() {
     for provider in PROVIDERS {
         let fixture = Fixture::on(provider);
         fixture.write("orchestrator.toml", SETTINGS);
-        fixture.ok("buildout add --transactions t --payload 1");
+        fixture.ok("buildout add --queue transactions/t --payload 1");
         let (servers, cookie) = ([(); 2].map(|()| Served::closed(&fixture, &[])), sign_in(&fixture, "operators", "1h"));
         let status =
             |index: usize, line| servers[index].send(line, &[("cookie", &cookie), ("acta-dashboard", "1")], "").status;

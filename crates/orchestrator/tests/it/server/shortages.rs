@@ -58,7 +58,7 @@ fn a_stored_drain_waits_for_the_shortage_to_end() {
         server.ok("POST Q/pause", "");
         let drain = server.ok("POST Q/drains", request);
         starve(&server);
-        fixture.ok("queues resume --transactions t");
+        fixture.ok("queues resume --queue transactions/t");
         recover(&fixture, &server);
         assert_eq!(finished(&server, &drain)["state"], "finished");
     }

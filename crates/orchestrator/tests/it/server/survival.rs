@@ -83,7 +83,7 @@ fn a_long_poll_whose_client_has_gone_claims_nothing() {
     );
     std::thread::scope(|scope| {
         let poll = scope.spawn(|| server.ok("POST Q/claim", r#"{"robot": "here", "wait": "30s"}"#));
-        fixture.ok("buildout add --transactions t");
+        fixture.ok("buildout add --queue transactions/t");
         assert_eq!(poll.join().unwrap()["items"][0]["fence"], 1);
     });
 }

@@ -30,7 +30,7 @@ fn a_test_server_keeps_jobs_past_their_retention() {
 #[test]
 fn a_real_ledger_refuses_a_test_clock() {
     for fixture in ["sqlite", "file"].map(Fixture::on) {
-        fixture.ok("buildout add --transactions t --payload 1");
+        fixture.ok("buildout add --queue transactions/t --payload 1");
         let refused = fixture.run(&["serve", "--listen", "127.0.0.1:0", "--test-clock"]);
         assert!(refused.code == Some(2) && refused.err.contains("needs a new SQLite ledger"), "{refused:?}");
         assert_eq!(Served::start(&fixture, &[]).send("POST /test/clock", &[], "{}").status, 409);

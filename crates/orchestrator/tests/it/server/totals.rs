@@ -6,11 +6,11 @@ use super::Served;
 use super::drains::finished;
 use crate::common::{Fixture, PROVIDERS, until, wait};
 
-const DRAIN: &str = "drain --transactions t --processor job.json";
+const DRAIN: &str = "drain --queue transactions/t --processor job.json";
 
 fn add(fixture: &Fixture, count: usize, flags: &str) {
     fixture.write("items.jsonl", &"{\"payload\": 1}\n".repeat(count));
-    fixture.ok(format!("buildout add --transactions t --from items.jsonl {flags}").trim());
+    fixture.ok(format!("buildout add --queue transactions/t --from items.jsonl {flags}").trim());
 }
 
 #[test]
@@ -21,7 +21,7 @@ fn a_drain_under_a_rate_works_every_item() {
         fixture.shell("true", "");
         // Whatever the machine's speed, under one of these a start becomes possible just after an empty claim.
         for (rate, count) in [(5, 10), (10, 20), (20, 40), (50, 40)] {
-            fixture.ok(&format!("limits set all --transactions t --rate {rate}/1s"));
+            fixture.ok(&format!("limits set all --queue transactions/t --rate {rate}/1s"));
             add(&fixture, count, "");
             let drain = fixture.json(DRAIN).remove(0);
             assert!(drain["successful"] == count && drain["remaining"] == 0, "{provider}: {drain}");
@@ -33,7 +33,7 @@ fn a_drain_under_a_rate_works_every_item() {
 #[ignore = "needs PostgreSQL"]
 fn an_empty_claim_under_a_rate_never_says_held() {
     let fixture = Fixture::on("postgres");
-    fixture.ok("limits set all --transactions t --rate 10/1s");
+    fixture.ok("limits set all --queue transactions/t --rate 10/1s");
     add(&fixture, 40, "");
     let server = Served::start(&fixture, &[]);
     loop {
@@ -58,7 +58,7 @@ fn items_that_expire_or_end_elsewhere_count_even_when_they_are_pruned() {
         let server = Served::start(&fixture, &[]);
         let reject = || {
             let id = server.add();
-            fixture.ok("buildout claim --transactions t --robot other");
+            fixture.ok("buildout claim --queue transactions/t --robot other");
             fixture.ok(&format!("buildout fail {id} --fence 1 --business --reason no"));
         };
         reject();
@@ -107,10 +107,11 @@ fn a_drain_whose_queue_is_deleted_has_not_finished() {
 fn a_one_off_worker_says_what_it_leaves() {
     let fixture = Fixture::new();
     fixture.shell("true", r#", "queue": "t""#);
-    fixture.ok("limits set slow --transactions t --rate 1/1h");
+    fixture.ok("limits set slow --queue transactions/t --rate 1/1h");
     add(&fixture, 4, "--job-name work");
     add(&fixture, 1, "--job-name other --run-at 1h");
-    let ended = fixture.run(&["worker", "--transactions", "t", "--jobdefs", "job.json", "--robots", "2", "--once"]);
+    let ended =
+        fixture.run(&["worker", "--queue", "transactions/t", "--jobdefs", "job.json", "--robots", "2", "--once"]);
     for expected in ["left 3 ready", "allows the next start at", "left 1 scheduled", "no jobdef other"] {
         assert!(ended.code == Some(0) && ended.err.contains(expected), "{expected}: {ended:?}");
     }

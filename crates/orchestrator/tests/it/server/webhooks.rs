@@ -76,7 +76,7 @@ fn two_servers_send_one_start_and_one_end(provider: &'static str) {
     until("the start is delivered", || delivered() == 1);
     // Both are killed, and the condition ends while no server runs.
     drop(servers);
-    fixture.ok("jobs handle --transactions t --yes");
+    fixture.ok("jobs handle --queue transactions/t --yes");
     let _servers = [(); 2].map(|()| Served::start(&fixture, &[]));
     until("the end is delivered", || delivered() == 2);
 

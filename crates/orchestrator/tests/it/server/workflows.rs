@@ -73,10 +73,10 @@ fn a_link_shows_nothing_of_a_queue_that_a_token_may_not_read() {
     let fixture = Fixture::new();
     let secret = fixture.ok(r#"buildout add --queue hidden --key confidential --payload "confidential""#);
     let secret = secret.trim();
-    let waiter = fixture.ok(&format!("buildout add --transactions t --after {secret}"));
-    let (waiter, parent) = (waiter.trim(), fixture.ok("buildout add --transactions t").trim().to_owned());
+    let waiter = fixture.ok(&format!("buildout add --queue transactions/t --after {secret}"));
+    let (waiter, parent) = (waiter.trim(), fixture.ok("buildout add --queue transactions/t").trim().to_owned());
     fixture.ok(&format!("jobs cancel {secret}"));
-    let operator = token(&fixture, "operator --role operator --transactions t");
+    let operator = token(&fixture, "operator --role operator --queue transactions/t");
     let server = Served::start(&fixture, &[]);
     let send = |line: &str, body: Value| server.send(line, &[("authorization", &operator)], &body.to_string());
     for line in ["/jobs/ID", "/jobs/ID/dependencies", "/jobs/ID/graph", "/jobs/ID/explanation", "/ui/jobs/ID"] {
@@ -114,9 +114,9 @@ fn a_ref_opens_no_duplicate_to_a_token_that_may_not_read() {
 fn the_ref_of_a_corrected_row_stands_for_its_job() {
     let fixture = Fixture::new();
     let server = Served::start(&fixture, &[]);
-    let failed = fixture.ok("buildout add --transactions t --key k --unique");
+    let failed = fixture.ok("buildout add --queue transactions/t --key k --unique");
     let failed = failed.trim();
-    fixture.ok("buildout claim --transactions t --robot r");
+    fixture.ok("buildout claim --queue transactions/t --robot r");
     let reject = json!({"robot": "r", "settlements": [{"id": failed, "fence": 1, "outcome": "failed", "kind": "business", "message": "no"}]});
     server.ok("POST Q/settle", &reject.to_string());
     let items = |name| {
