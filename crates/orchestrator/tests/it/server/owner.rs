@@ -129,7 +129,7 @@ fn a_server_whose_ledger_is_deleted_accepts_no_job() {
 #[ignore = "needs PostgreSQL"]
 fn a_server_whose_database_is_created_again_accepts_no_job() {
     let fixture = Fixture::on("postgres");
-    let server = Served::start(&fixture, &[]);
+    let server = Served::logged(&fixture, &[]);
     server.add();
     let run = |script: &str| {
         let disconnect = "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity \
@@ -140,7 +140,9 @@ fn a_server_whose_database_is_created_again_accepts_no_job() {
     run("ALTER SCHEMA acta RENAME TO former");
     fixture.ok("migrate");
     let add = || server.send("POST Q/items", &[], r#"{"items": [{"payload": 1}]}"#);
-    until("the server names the cause", || add().text.contains("deleted or replaced"));
+    // Once it cannot read its tokens, the server tells a caller only to see the log.
+    let log = || std::fs::read_to_string(fixture.path().join("log")).unwrap();
+    until("the server names the cause", || add().status == 503 && log().contains("deleted or replaced"));
     assert!(fixture.jobs().is_empty());
 
     run("DROP SCHEMA acta CASCADE; ALTER SCHEMA former RENAME TO acta");
