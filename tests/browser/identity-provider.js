@@ -47,7 +47,7 @@ export class IdentityProvider {
     await once(this.#listener, "close");
   }
 
-  /** Replaces the only signing key, and returns the previous one. */
+  /** Replaces the only signing key, and returns the previous one. It also ends the provider's sessions. */
   rotateKey() {
     const previous = this.#key;
     this.#key = newKey();

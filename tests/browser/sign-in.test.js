@@ -208,12 +208,11 @@ test("sessions and tokens work, and a server starts, while the provider is down"
 
 test("an ID token that is signed anew", async (t) => {
   const { page } = await open(t, server);
-  await signInAs(page, account("clerk"));
+  account("clerk");
   const [{ kid, privateKey }, now] = [newKey(), Math.floor(Date.now() / 1000)];
-  const signInWith = async (changes) => {
-    await dropSession(page);
+  const signInWith = (changes) => {
     provider.changes = changes;
-    return page.goto("/sign-in").finally(() => (provider.changes = null));
+    return signInAs(page, "clerk").finally(() => (provider.changes = null));
   };
   for (const [fault, changes] of Object.entries({
     "a wrong nonce": { claims: { nonce: "0".repeat(32) } },
