@@ -31,7 +31,10 @@ impl<R: Rows> Rules<'_, R> {
         due.retain(|(_, job)| !(job.is_expired(self.now) || job.paused || job.lane_paused));
         let (mut taken, mut starts) = (HashMap::new(), Vec::new());
         for (names, most) in self.open_names()? {
-            let jobs = self.claimable_keys(&due, names.as_deref(), load.as_ref())?;
+            let mut jobs = self.claimable_keys(&due, names.as_deref(), load.as_ref())?;
+            if load.is_some() && self.policy()?.fair_by.is_some() {
+                jobs = self.cheapest_first(jobs)?;
+            }
             let is_admitted = |(_, key): &Slot| load.as_ref().is_none_or(|load| load.admits(&mut taken, key.as_ref()));
             starts.extend(jobs.into_iter().filter(is_admitted).take(most));
         }
@@ -117,6 +120,14 @@ impl<R: Rows> Rules<'_, R> {
         ranked.extend(unkeyed.iter().zip(keys).map(|((row, job), key)| (rank(job), (*row, key))));
         ranked.sort();
         Ok(ranked.into_iter().map(|(_, slot)| slot).collect())
+    }
+
+    /// In a fair queue, whose turn it is depends on the worker that claims. So any job that fits may be the next.
+    fn cheapest_first(&mut self, jobs: Vec<Slot>) -> Result<Vec<Slot>> {
+        let costs = self.rows.costs(&jobs.iter().map(|(row, _)| *row).collect::<Vec<_>>())?;
+        let mut priced: Vec<_> = costs.into_iter().zip(jobs).collect();
+        priced.sort_by_key(|(cost, _)| *cost);
+        Ok(priced.into_iter().map(|(_, job)| job).collect())
     }
 
     /// The parked jobs that their partitions have room for. There may be one partition or thousands, so each round

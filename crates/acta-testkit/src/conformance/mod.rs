@@ -128,6 +128,7 @@ macro_rules! conformance {
                 demand_is_what_a_claim_would_take_under_limits,
                 a_suspended_name_is_no_demand,
                 demand_counts_the_cost_of_each_job,
+                a_costly_job_hides_no_demand_of_the_tenant_whose_turn_it_is,
             ],
             controls: [
                 a_timeout_bounds_the_lease_and_fails_the_attempt,

@@ -107,3 +107,18 @@ pub async fn demand_counts_the_cost_of_each_job(fixture: Fixture) {
     assert_eq!(fixture.claim("q", "r", 9).await.len(), 4);
     assert_eq!(demand(&fixture).await, 4);
 }
+
+/// The oldest waiting job costs more than the window has left.
+pub async fn a_costly_job_hides_no_demand_of_the_tenant_whose_turn_it_is(fixture: Fixture) {
+    fixture.configure("q", r#"{"fairBy": "/t", "limits": [{"name": "all", "windows": ["5/1h"]}]}"#).await;
+    let jobs = [(1, 4), (1, 4), (2, 1)].map(|(tenant, cost)| {
+        let mut job = JobSpec::new(json(&format!(r#"{{"t": {tenant}}}"#)));
+        job.attributes.cost = Some(cost);
+        job
+    });
+    fixture.add("q", jobs.into()).await;
+    fixture.claim_one("q", "one").await;
+    assert_eq!(demand(&fixture).await, 2);
+    fixture.claim_one("q", "two").await;
+    assert_eq!(demand(&fixture).await, 2);
+}
