@@ -52,6 +52,27 @@ test("a job that returns after a lost commit is retried", async (context) => {
   await assertRetried(await finish(shop, (job) => charge(shop, job).catch(Boolean)), ["card"]);
 });
 
+test("the ledger is asked about a failed commit only when PostgreSQL has finished its abort", async (context) => {
+  const shop = await openShop(context);
+  // The abort normally takes microseconds, so hold back the message that follows it.
+  const messages = shop.database.connection;
+  const emit = messages.emit.bind(messages);
+  let askedEarly;
+  messages.once("errorMessage", () => {
+    messages.emit = (...message) => {
+      if (message[0] !== "readyForQuery") return emit(...message);
+      messages.emit = emit;
+      setTimeout(() => {
+        askedEarly = questions(shop).length;
+        emit(...message);
+      }, 300);
+    };
+  });
+  const job = await finish(shop, (job) => charge(shop, job).catch(() => FALLBACKS["a step"](job, shop)));
+  await assertRetried(job, ["card"]);
+  assert.equal(askedEarly, 0);
+});
+
 test("a rollback to a savepoint is noticed while its transaction is open", async (context) => {
   const shop = await openShop(context);
   const { database, step } = shop;

@@ -1,5 +1,6 @@
 // What has become of the transactions in which a run has called steps.
 
+import { abortFinished, watchAborts } from "../../transaction/aborts.js";
 import type { Database } from "../../transaction/connection.js";
 import { isBroken, isCancel, isConflict, isConnectionError } from "../../transaction/faults.js";
 import type { StepRecord } from "../../transaction/step.js";
@@ -35,6 +36,7 @@ export class Transactions {
   watch(database: Database): Database {
     this.#drivers.add(database.driver);
     if (database.dialect !== "postgres") return database;
+    watchAborts(database.driver);
     let hasAnswered = false;
     const query: Database["query"] = async (sql, parameters) => {
       try {
@@ -156,6 +158,7 @@ export class Transactions {
     const isVisible = (id: string) => this.#tentative.get(id)?.within.every((outer) => steps.includes(outer));
     const calls = [...watched.values()].filter(({ step }) => isVisible(step));
     if (calls.length === 0) return;
+    await Promise.all([...this.#drivers].map(abortFinished));
     const answer = await journal.ask(() => ({ kind: "rolledBack", calls, last: journal.lastSaved }));
     await this.#failIfUncommitted(answer);
     for (const call of calls)
