@@ -10,7 +10,7 @@ from .containers import Member, write_tar
 from .project import LICENCES, run
 from .release import Release
 
-_CRATES = ["acta", "acta-core", "acta-ops", "acta-server", "acta-store"]
+_CRATES = ["acta", "acta-core", "acta-import", "acta-ops", "acta-server", "acta-store"]
 # Inside a user's workspace the crates become members of it, so `cargo test --workspace` would build their tests.
 # Those need the rest of the repository.
 _OMITTED_FILES = ("tests/", "examples/", "Cargo.toml.orig", ".cargo_vcs_info.json")

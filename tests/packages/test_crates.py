@@ -45,7 +45,7 @@ def crates(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 
 
 def test_none_of_our_crates_comes_from_a_registry(crates: Crates) -> None:
-    assert crates.keys() == {"acta", "acta-core", "acta-ops", "acta-server", "acta-store"}
+    assert crates.keys() == {"acta", "acta-core", "acta-import", "acta-ops", "acta-server", "acta-store"}
     for crate in crates.values():
         assert [each for each in crate["dependencies"] if each["name"].startswith("acta") and each["source"]] == []
 

@@ -2,7 +2,7 @@
 
 use std::io::{Cursor, Write};
 
-use acta_ops::import::Options;
+use acta_import::file::Options;
 use quick_xml::escape::escape;
 use zip::write::SimpleFileOptions;
 

@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use acta_core::{Family, Json, Timestamp};
-use acta_ops::import::{self, Format, Imported, Options};
+use acta_import::file::{self, Format, Imported, Options};
 
 /// Yields three bytes at a time, as a slow upload may.
 struct Trickle<'b>(&'b [u8]);
@@ -16,7 +16,7 @@ impl Read for Trickle<'_> {
 
 pub(crate) fn read(mut input: impl Read, options: &Options) -> Result<Imported, String> {
     let now = Timestamp::from_millis(1_791_018_720_000);
-    import::read(&mut input, options, Family::Plain, now).map_err(|error| error.to_string())
+    file::read(&mut input, options, Family::Plain, now).map_err(|error| error.to_string())
 }
 
 fn options(choice: u8) -> Options {

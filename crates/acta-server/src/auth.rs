@@ -11,6 +11,7 @@ use acta::internal::sessions;
 use acta::internal::tokens::{self, Token};
 use acta_core::interface::{Claimant, Found, JobQuery};
 use acta_core::{Family, Label, Name, Namespace};
+use acta_import::ImportOps;
 use acta_ops::filter::Filter;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
@@ -264,6 +265,11 @@ impl Caller {
     /// The operations that check the caller's rights themselves.
     pub(crate) fn ops(&self, app: &App, reason: Option<&str>) -> Result<CallerOps<'_>, Problem> {
         Ok(CallerOps::new(self.acting(app, reason)?, self.rights()))
+    }
+
+    /// Those of them that are about imports.
+    pub(crate) fn imports(&self, app: &App, reason: Option<&str>) -> Result<ImportOps<'_>, Problem> {
+        self.ops(app, reason).map(ImportOps)
     }
 
     pub(crate) fn robot(&self, robot: Label) -> Result<Label, Problem> {

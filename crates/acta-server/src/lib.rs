@@ -63,7 +63,7 @@ impl std::fmt::Debug for Server {
 impl Server {
     /// A server for this ledger. It never uses the encryption keys of that handle.
     pub fn new(ledger: &Ledger) -> Self {
-        Self { ledger: ledger.serving(), config: Config::default() }
+        Self { ledger: acta_import::with_imports(ledger.serving()), config: Config::default() }
     }
 
     /// If the ledger has never had a token, treats requests addressed to `localhost` as an operator's.

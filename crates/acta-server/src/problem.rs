@@ -1,7 +1,7 @@
 //! Errors as `application/problem+json` (RFC 9457).
 
 use acta_core::Error;
-use acta_ops::import::{ImportError, Outline};
+use acta_import::file::{ImportError, Outline};
 use acta_store::health::Recurring;
 use axum::Json;
 use axum::http::{StatusCode, header};

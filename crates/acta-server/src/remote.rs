@@ -32,18 +32,24 @@ async fn call(
         return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "this route is for `orchestrator --server`"));
     }
     let body = body.map_err(|rejection| Problem::new(rejection.status(), rejection.body_text()))?;
-    let answer = match Request::decode(&body) {
-        Ok(request) if request.waits() => {
+    let answer = match (!acta_import::remote::is_call(&body)).then(|| Request::decode(&body)).transpose() {
+        Ok(Some(request)) if request.waits() => {
             let _permit = app.admit_waiting()?;
             let answer =
                 app.config.shutdown.run_until_cancelled(Box::pin(app.remote.answer(caller.rights(), request))).await;
             answer.ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the server is shutting down"))?
         }
-        Ok(request) if request.is_atomic() => app.remote.answer(caller.rights(), request).await,
+        Ok(Some(request)) if request.is_atomic() => app.remote.answer(caller.rights(), request).await,
         // Use a separate task, so that an operation with several writes continues if the client disconnects.
-        Ok(request) => tokio::spawn(async move { app.remote.answer(caller.rights(), request).await })
-            .await
-            .map_err(Problem::internal)?,
+        Ok(request) => {
+            let answer = async move {
+                match request {
+                    Some(request) => app.remote.answer(caller.rights(), request).await,
+                    None => acta_import::remote::answer(&app.remote, caller.rights(), &body).await,
+                }
+            };
+            tokio::spawn(answer).await.map_err(Problem::internal)?
+        }
         Err(error) => Err(error),
     };
     let answer = answer.unwrap_or_else(|error| {

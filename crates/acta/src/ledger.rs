@@ -22,6 +22,7 @@ use crate::maintenance::admission::Admission;
 use crate::maintenance::contact::Contacts;
 use crate::middleware::{Inheritance, Middleware, Stack};
 use crate::ops::claims::workers::CheckedNames;
+use crate::ops::imported::{ImportRules, WithoutImports};
 use crate::ops::remote::{Performer, Remote};
 use crate::ops::{Author, Followers, JobAction};
 use crate::schema::Schemas;
@@ -38,6 +39,7 @@ pub struct Ledger {
     holders: Holders,
     /// Whether a server acts for its callers through this handle.
     is_serving: bool,
+    import_rules: &'static dyn ImportRules,
 }
 
 /// What a handle knows about the workers that claim through it.
@@ -172,6 +174,17 @@ impl Ledger {
         self.is_serving
     }
 
+    /// A handle that applies these rules to imported jobs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_import_rules(self, import_rules: &'static dyn ImportRules) -> Self {
+        Self { import_rules, ..self }
+    }
+
+    pub(crate) fn import_rules(&self) -> &'static dyn ImportRules {
+        self.import_rules
+    }
+
     pub(crate) fn contacts(&self) -> &Mutex<Contacts> {
         &self.inner.contacts
     }
@@ -189,6 +202,7 @@ impl Ledger {
             is_for_tests: false,
             holders: Holders::Unknown,
             is_serving: false,
+            import_rules: &WithoutImports,
         }
     }
 
@@ -197,7 +211,8 @@ impl Ledger {
         Performer { ledger: self, remote: self.inner.remote.as_deref() }
     }
 
-    pub(crate) fn is_remote(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_remote(&self) -> bool {
         self.inner.remote.is_some()
     }
 
@@ -258,7 +273,8 @@ impl Ledger {
         &self.inner.schemas
     }
 
-    pub(crate) fn author(&self) -> &Author {
+    #[doc(hidden)]
+    pub fn author(&self) -> &Author {
         &self.author
     }
 

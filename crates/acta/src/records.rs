@@ -13,19 +13,23 @@ use crate::Ledger;
 const PAGE: usize = 1_000;
 
 /// The records of one kind, whose values are `T`.
-pub(crate) struct Records<T>(RecordKind, PhantomData<fn() -> T>);
+pub struct Records<T>(RecordKind, PhantomData<fn() -> T>);
 
 /// A record as it was read.
-pub(crate) struct Stored<T> {
-    pub(crate) key: String,
-    pub(crate) value: T,
-    pub(crate) expires_at: Timestamp,
+pub struct Stored<T> {
+    /// Its key within its kind.
+    pub key: String,
+    /// What it holds.
+    pub value: T,
+    /// When maintenance may delete it.
+    pub expires_at: Timestamp,
     /// The value to pass as `read` to a write, so that the write fails after a concurrent change.
-    pub(crate) version: Json,
+    pub version: Json,
 }
 
 impl<T: Serialize + DeserializeOwned> Records<T> {
-    pub(crate) const fn of(kind: RecordKind) -> Self {
+    /// The records of this kind.
+    pub const fn of(kind: RecordKind) -> Self {
         Self(kind, PhantomData)
     }
 
@@ -33,26 +37,27 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
         Ok(Stored { value: record.decode()?, key: record.key, expires_at: record.expires_at, version: record.value })
     }
 
-    pub(crate) async fn get(&self, ledger: &Ledger, key: &str) -> Result<Option<Stored<T>>> {
+    /// The record with this key.
+    pub async fn get(&self, ledger: &Ledger, key: &str) -> Result<Option<Stored<T>>> {
         ledger.store().records(self.0.name().into(), Some(key.into())).await?.pop().map(Self::decode).transpose()
     }
 
     /// The first `limit` records whose key starts with `prefix`.
-    pub(crate) async fn first(&self, ledger: &Ledger, prefix: &str, limit: usize) -> Result<Vec<Stored<T>>> {
+    pub async fn first(&self, ledger: &Ledger, prefix: &str, limit: usize) -> Result<Vec<Stored<T>>> {
         let mut query = RecordQuery::new(self.0, limit);
         query.prefix = prefix.into();
         ledger.store().record_page(query).await?.into_iter().map(Self::decode).collect()
     }
 
     /// Up to `limit` records from the highest key down, starting after `after`.
-    pub(crate) async fn last(&self, ledger: &Ledger, after: Option<&str>, limit: usize) -> Result<Vec<Stored<T>>> {
+    pub async fn last(&self, ledger: &Ledger, after: Option<&str>, limit: usize) -> Result<Vec<Stored<T>>> {
         let mut query = RecordQuery::new(self.0, limit);
         (query.after, query.descending) = (after.map(Into::into), true);
         ledger.store().record_page(query).await?.into_iter().map(Self::decode).collect()
     }
 
     /// Every record whose key starts with `prefix`, in key order.
-    pub(crate) async fn all(&self, ledger: &Ledger, prefix: &str) -> Result<Vec<Stored<T>>> {
+    pub async fn all(&self, ledger: &Ledger, prefix: &str) -> Result<Vec<Stored<T>>> {
         let (mut all, mut query) = (Vec::new(), RecordQuery::new(self.0, PAGE));
         query.prefix = prefix.into();
         loop {
@@ -71,7 +76,7 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
 
     /// Writes a record if it is unchanged since it was `read` (`None` means absent), and returns whether it wrote.
     /// Fields added by a later release are preserved.
-    pub(crate) async fn put(
+    pub async fn put(
         &self,
         ledger: &Ledger,
         key: &str,
@@ -91,7 +96,7 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
     }
 
     /// Deletes a record if it is still as it was `read`, and returns whether it did.
-    pub(crate) async fn remove(&self, ledger: &Ledger, key: &str, read: Json) -> Result<bool> {
+    pub async fn remove(&self, ledger: &Ledger, key: &str, read: Json) -> Result<bool> {
         ledger.store().swap_record(Some(read), Record::new(self.0.name(), key, &())?.expiring(Timestamp::MIN)).await
     }
 

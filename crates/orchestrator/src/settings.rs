@@ -162,11 +162,12 @@ impl Settings {
     }
 
     fn ledger(&self, store: Arc<dyn Store>) -> Ledger {
-        self.with_keys(Ledger::by_clock(store, Arc::clone(&self.clock)))
+        self.equipped(Ledger::by_clock(store, Arc::clone(&self.clock)))
     }
 
-    fn with_keys(&self, ledger: Ledger) -> Ledger {
-        self.encryption.iter().cloned().fold(ledger, Ledger::middleware)
+    /// Gives a handle the encryption keys, and the rules of imports.
+    fn equipped(&self, ledger: Ledger) -> Ledger {
+        self.encryption.iter().cloned().fold(acta_import::with_imports(ledger), Ledger::middleware)
     }
 
     /// Each setting's name, value and source.
@@ -198,7 +199,7 @@ impl Settings {
     /// Like [`Settings::open_or_make`]. `worker` is this process's worker name, if it is a worker.
     pub(crate) async fn open_as(&self, worker: Option<Label>) -> Result<Ledger> {
         match &self.server {
-            Some(server) => Ok(self.with_keys(server.connect(Arc::clone(&self.clock), worker)?)),
+            Some(server) => Ok(self.equipped(server.connect(Arc::clone(&self.clock), worker)?)),
             None => Ok(self.open_with_logs(&self.address).await?),
         }
     }
@@ -262,7 +263,7 @@ impl Settings {
             return Err(CliError::new(Exit::Usage, why).into());
         }
         let store = Observed::over(self.address.open(Arc::clone(&clock)).await?);
-        Ok(self.with_keys(Ledger::by_clock(Arc::new(store), clock).at(&self.address.place())))
+        Ok(self.equipped(Ledger::by_clock(Arc::new(store), clock).at(&self.address.place())))
     }
 
     /// The default folder for job definitions.

@@ -3,15 +3,17 @@
 use std::borrow::Cow;
 
 use acta_core::model::bounded;
+use acta_import::{AddOutcome, AddPreview, ImportMapping, ImportRequest};
 use serde_json::value::RawValue;
 use std::sync::Arc;
 
 use acta::internal::grants::{Right, Scope};
 use acta::internal::sha256;
-use acta::ops::{self, AddOutcome, AddPreview, AddRequest, ImportMapping, Restart};
+use acta::ops::Restart;
 use acta_core::Namespace;
 use acta_core::model::MAX_ENQUEUED;
-use acta_ops::import::{self, Format, Imported, Options, Outline, Syntax};
+use acta_import::Importer;
+use acta_import::file::{self, Format, Imported, Options, Outline, Syntax};
 use acta_ops::items::{NewItem, Preview};
 use axum::Json;
 use axum::extract::State;
@@ -147,7 +149,7 @@ impl Intent {
         Ok(intent)
     }
 
-    fn request(&self, imported: &mut Imported) -> Result<AddRequest, Problem> {
+    fn request(&self, imported: &mut Imported) -> Result<ImportRequest, Problem> {
         let from_step = self.from_step.as_ref().map(acta_core::Label::as_str);
         let steps = super::actions::choose_steps(Restart::default(), self.keep_steps, from_step)?;
         Ok(imported.request(self.replace_failed).with_steps(&steps))
@@ -181,7 +183,7 @@ async fn add(
     upload: Upload,
 ) -> Reply<AddOutcome> {
     let (queue, intent) =
-        (caller.acting(&app, None)?.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
+        (Importer::new(&caller.acting(&app, None)?, &namespace), Intent::take(&mut params, &caller, &namespace)?);
     let Sharing { shared } = params.take(&["shared"])?;
     let (mut imported, mapping) = read(&app, &queue, &intent, params, &upload, trace.into_defaults()).await?;
     let mut request = intent.request(&mut imported)?.shared(shared);
@@ -189,8 +191,8 @@ async fn add(
         let digest = sha256(sha256(compared_part(&upload.bytes)) + uri.query().unwrap_or_default());
         request = request.idempotent(&format!("{} {key}", caller.name()), &digest);
     }
-    let mut outcome = caller.ops(&app, None)?.add(&namespace, request).await?;
-    if intent.remember && caller.rights().may_remember_mapping(&queue).await {
+    let mut outcome = caller.imports(&app, None)?.add(&namespace, request).await?;
+    if intent.remember && caller.imports(&app, None)?.may_remember_mapping(&namespace).await {
         outcome.warnings.extend(imported.remember(&queue, &mapping).await);
     } else if intent.remember
         && !imported.columns.is_empty()
@@ -200,13 +202,13 @@ async fn add(
     }
     outcome.warnings = joined(imported.warnings, outcome.warnings);
     for item in &mut outcome.items {
-        item.skipped = item.skipped.take().map(|why| import::with_advice(why, Syntax::QueryParameters));
+        item.skipped = item.skipped.take().map(|why| file::with_advice(why, Syntax::QueryParameters));
     }
     Ok(Json(outcome))
 }
 
 fn joined(of_file: Vec<String>, of_ledger: Vec<String>) -> Vec<String> {
-    let advised = of_ledger.into_iter().map(|warning| import::with_advice(warning, Syntax::QueryParameters));
+    let advised = of_ledger.into_iter().map(|warning| file::with_advice(warning, Syntax::QueryParameters));
     of_file.into_iter().chain(advised).collect()
 }
 
@@ -255,27 +257,27 @@ async fn preview(
     mut params: Params,
     upload: Upload,
 ) -> Reply<PreviewedItems> {
-    let (queue, intent) = (app.ledger.queue_at(&namespace), Intent::take(&mut params, &caller, &namespace)?);
+    let (queue, intent) = (Importer::new(&app.ledger, &namespace), Intent::take(&mut params, &caller, &namespace)?);
     let (mut imported, _) = read(&app, &queue, &intent, params, &upload, NewItem::default()).await?;
     let (count, items) =
         (imported.jobs.len(), imported.jobs.iter().take(PREVIEWED).cloned().map(Preview::from).collect());
-    let mut outcome = caller.ops(&app, None)?.preview(&namespace, &intent.request(&mut imported)?).await?;
+    let mut outcome = caller.imports(&app, None)?.preview(&namespace, &intent.request(&mut imported)?).await?;
     let Imported { columns, outline, notes, warnings, .. } = imported;
     let warnings = joined(warnings, std::mem::take(&mut outcome.warnings));
     for skip in &mut outcome.skip_reasons {
-        skip.reason = import::with_advice(std::mem::take(&mut skip.reason), Syntax::QueryParameters);
+        skip.reason = file::with_advice(std::mem::take(&mut skip.reason), Syntax::QueryParameters);
     }
     Ok(Json(PreviewedItems { count, outcome, items, columns, outline, notes, warnings }))
 }
 
 async fn mapping(State(app): AppState, Queue(queue): Queue) -> Reply<ImportMapping> {
-    Ok(Json(app.ledger.queue_at(&queue).mapping().await?.unwrap_or_default()))
+    Ok(Json(Importer::new(&app.ledger, &queue).mapping().await?.unwrap_or_default()))
 }
 
 /// The items, and the mapping by which they were read.
 async fn read(
     app: &App,
-    queue: &ops::Queue,
+    queue: &Importer,
     intent: &Intent,
     mut params: Params,
     upload: &Upload,
@@ -335,7 +337,7 @@ async fn read(
     }
     let mapping = options.mapping();
     let (bytes, permit) = (upload.bytes.clone(), Arc::clone(&app.file_tasks).acquire_owned().await);
-    let task = tokio::task::spawn_blocking(move || (import::read(&mut &bytes[..], &options, family, now), permit).0);
+    let task = tokio::task::spawn_blocking(move || (file::read(&mut &bytes[..], &options, family, now), permit).0);
     let mut imported = task.await.map_err(Problem::internal)?.map_err(Problem::of_file)?;
     imported
         .check_intent(queue.namespace(), intent.replace_failed, remembered.as_ref(), Syntax::QueryParameters)

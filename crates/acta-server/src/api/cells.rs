@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use acta::ops::JobView;
 use acta_core::model::bounded;
 use acta_core::value::check_length;
-use acta_ops::import::RowEditor;
+use acta_import::Imports;
+use acta_import::file::RowEditor;
 use serde::Deserializer;
 use serde::de::Error as _;
 
@@ -37,7 +38,7 @@ pub(super) async fn with_cells(
         Some(payload) => payload,
         None => app.ledger.jobs().get(job.id()).await?.payload().clone(),
     };
-    let import = app.ledger.imports().of_job(&job.job.identity).await?;
+    let import = Imports::of(&app.ledger).of_job(&job.job.identity).await?;
     let editor = RowEditor::of(&app.ledger.queue_at(&job.namespace), import.as_ref(), &payload).await?;
     let editor =
         editor.ok_or_else(|| Problem::invalid("cells", "cells need a payload that is an object, and not encrypted"))?;

@@ -1,6 +1,6 @@
 //! Imported files.
 
-use acta::ops::{Conflict, Import};
+use acta_import::{Conflict, Import};
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -61,15 +61,15 @@ struct CancelledImport {
 async fn all(State(app): AppState, caller: Caller, params: Params) -> Reply<List<Import>> {
     let ImportQuery { queue, limit } = params.parse()?;
     let queue = queue.as_deref().map(str::parse).transpose()?;
-    Ok(list(caller.ops(&app, None)?.imports(queue, limit.unwrap_or(50)).await?))
+    Ok(list(caller.imports(&app, None)?.imports(queue, limit.unwrap_or(50)).await?))
 }
 
 async fn show(State(app): AppState, caller: Caller, Path(Id { id }): Path<Id>) -> Reply<Import> {
-    Ok(Json(caller.ops(&app, None)?.import(id).await?))
+    Ok(Json(caller.imports(&app, None)?.import(id).await?))
 }
 
 async fn conflicts(State(app): AppState, caller: Caller, Path(Id { id }): Path<Id>) -> Reply<List<Conflict>> {
-    Ok(list(caller.ops(&app, None)?.import_conflicts(id).await?))
+    Ok(list(caller.imports(&app, None)?.import_conflicts(id).await?))
 }
 
 async fn handle(
@@ -78,7 +78,7 @@ async fn handle(
     Path(Id { id }): Path<Id>,
     Body(body): Body<WithReason>,
 ) -> Reply<Import> {
-    Ok(Json(caller.ops(&app, body.reason.as_deref())?.handle_import(id).await?))
+    Ok(Json(caller.imports(&app, body.reason.as_deref())?.handle_import(id).await?))
 }
 
 async fn cancel(
@@ -87,6 +87,6 @@ async fn cancel(
     Path(Id { id }): Path<Id>,
     Body(body): Body<WithReason>,
 ) -> Reply<CancelledImport> {
-    let outcome = caller.ops(&app, body.reason.as_deref())?.cancel_import(id).await?;
+    let outcome = caller.imports(&app, body.reason.as_deref())?.cancel_import(id).await?;
     Ok(Json(CancelledImport { cancelled: outcome.changed, running: outcome.refused }))
 }

@@ -9,8 +9,8 @@ use acta_core::model::StepTimes;
 use acta_core::rules::journal::Replay;
 use acta_core::rules::waits::KnownWait;
 use acta_core::{Item, JobId, Name, Namespace, Span};
+use acta_import::file::Format;
 use acta_ops::filter::Filter;
-use acta_ops::import::Format;
 use acta_store::health::Recurring;
 use axum::Json;
 use axum::extract::State;
@@ -161,7 +161,7 @@ async fn export(State(app): AppState, caller: Caller, mut params: Params) -> Res
     let name = query.filter.namespace.as_ref().map_or("jobs", |queue| queue.name().as_str());
     let disposition = format!("attachment; filename=\"{name}.{}\"", format.name());
     let _permit = app.file_tasks.acquire().await;
-    let file = tokio::fs::File::from_std(acta_ops::export::export(&app.ledger, query, format).await?);
+    let file = tokio::fs::File::from_std(acta_import::export(&app.ledger, query, format).await?);
     let media_type = match format {
         Format::Csv => "text/csv; charset=utf-8",
         Format::Xlsx => XLSX,

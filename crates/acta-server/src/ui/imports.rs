@@ -1,7 +1,8 @@
 //! The list of imports, and the page of one.
 
-use acta::ops::{Conflict, Import, JobQuery, JobView};
+use acta::ops::{JobQuery, JobView};
 use acta_core::Timestamp;
+use acta_import::{Conflict, Import, Imports};
 use askama::Template;
 use axum::extract::State;
 
@@ -27,7 +28,7 @@ struct ImportsPage {
 pub(super) async fn list(State(app): AppState, page: Page, caller: Caller) -> Rendered {
     render(&ImportsPage {
         page,
-        imports: caller.ops(&app, None)?.all_imports(None, MAX_IMPORTS).await?,
+        imports: caller.imports(&app, None)?.all_imports(None, MAX_IMPORTS).await?,
         now: app.now(),
     })
 }
@@ -56,12 +57,12 @@ impl ImportPage {
 
 pub(super) async fn show(State(app): AppState, page: Page, caller: Caller, Path(Id { id }): Path<Id>) -> Rendered {
     let query = JobQuery::new().import(&id).open_failures().oldest_first().without_payloads().limit(MAX_FAILURES);
-    let (upload, mut imports) = (caller.ops(&app, None)?.import(id).await?, Vec::new());
+    let (upload, mut imports) = (caller.imports(&app, None)?.import(id).await?, Vec::new());
     for id in &upload.corrects {
-        imports.extend(optional(app.ledger.imports().get(id.as_str()).await)?);
+        imports.extend(optional(Imports::of(&app.ledger).get(id.as_str()).await)?);
     }
     let mut conflicts =
-        if upload.conflicts > 0 { app.ledger.imports().conflicts(upload.id.as_str()).await? } else { Vec::new() };
+        if upload.conflicts > 0 { Imports::of(&app.ledger).conflicts(upload.id.as_str()).await? } else { Vec::new() };
     conflicts.truncate(MAX_CONFLICTS);
     let failures = app.ledger.jobs().list(query).await?.jobs;
     render(&ImportPage { page: page.about(&upload.queue), now: app.now(), upload, conflicts, failures, imports })

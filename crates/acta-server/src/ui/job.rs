@@ -5,14 +5,15 @@ use std::ops::Range;
 
 use acta::internal::phases::phases;
 use acta::internal::timeline::Timeline;
-use acta::ops::{Amendment, Attachment, Cause, CauseCode, Import, JobAction, JobView, Restart, SummaryOptions};
+use acta::ops::{Amendment, Attachment, Cause, CauseCode, JobAction, JobView, Restart, SummaryOptions};
 use acta_core::interface::{Action, Found, LifeParts};
 use acta_core::model::steps::{CallId, StepName};
 use acta_core::model::{DEPENDENCY_FAILED, PARENT_CANCELLED, waits};
 use acta_core::rules::journal;
 use acta_core::rules::journal::{Cut, has_history};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
-use acta_ops::import::{RowEditor, ShownCell};
+use acta_import::file::{RowEditor, ShownCell};
+use acta_import::{Import, Imports};
 use askama::Template;
 use axum::extract::State;
 use serde::Deserialize;
@@ -227,7 +228,7 @@ pub(super) async fn show(
         Some(counts) => Some(ChildList::read(&app, &page, id, counts, params.parse()?).await?),
         None => None,
     };
-    let upload = app.ledger.imports().of_job(&job.identity).await?;
+    let upload = Imports::of(&app.ledger).of_job(&job.identity).await?;
     let cells = cells(&app, &namespace, &job, upload.as_ref()).await?;
     let listed = children.iter().flat_map(|list| &list.page).filter(|child| child.queue.is_some());
     let drawn = graph.nodes.iter().filter(|node| node.queue.is_some() && node.id != *id).take(MAX_DESCRIBED);

@@ -2,9 +2,10 @@
 
 use acta::internal::drains::{self, Drain, DrainState};
 use acta::internal::grants::Right;
-use acta::ops::{Alert, Import, ImportMapping, LanePage, LimitView, QueueSummary, SummaryOptions};
+use acta::ops::{Alert, LanePage, LimitView, QueueSummary, SummaryOptions};
 use acta_core::model::{MAX_LOST_LEASES, RETENTION, TOMBSTONE, WORKER_LOST, failure_queue};
 use acta_core::{Backoff, Label, Name, Namespace, OnLaneFailure, QueueConfig, Span, Timestamp};
+use acta_import::{Import, ImportMapping, Importer};
 use askama::Template;
 use axum::extract::State;
 use futures_util::future::try_join_all;
@@ -170,10 +171,14 @@ pub(super) async fn show(
     render(&QueuePage {
         needs_worker: queue.needs_worker(&app.ledger).await?,
         charts: charts(&[&handle.trend(query.range.minutes()).await?], query.range),
-        mapping: if page.may_add() { handle.mapping().await?.unwrap_or_default() } else { ImportMapping::default() },
+        mapping: if page.may_add() {
+            Importer::new(&app.ledger, &namespace).mapping().await?.unwrap_or_default()
+        } else {
+            ImportMapping::default()
+        },
         processors: caller.processors(&app, if page.may_operate() { Right::Operate } else { Right::Add }),
         limits: caller.ops(&app, None)?.limits(&namespace).await?,
-        imports: caller.ops(&app, None)?.all_imports(Some(namespace.clone()), RECENT_IMPORTS).await?,
+        imports: caller.imports(&app, None)?.all_imports(Some(namespace.clone()), RECENT_IMPORTS).await?,
         now: app.now(),
         page,
         query,

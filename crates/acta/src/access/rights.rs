@@ -85,7 +85,8 @@ impl<'t> Rights<'t> {
     }
 
     /// Marks new jobs as added by this token, if the token could not otherwise follow them.
-    pub(crate) fn sign(self, queue: &Namespace, jobs: &mut [JobSpec]) {
+    #[doc(hidden)]
+    pub fn sign(self, queue: &Namespace, jobs: &mut [JobSpec]) {
         if let Some(token) = self.0.filter(|_| self.may(Right::Follow, Scope::Queue(queue)) && !self.sees(queue)) {
             for job in jobs {
                 set_follower(&mut job.attributes, token.name.clone());
@@ -104,13 +105,6 @@ impl<'t> Rights<'t> {
             Some(token) if !self.owns(&robot) => Label::new("robot", &format!("{}/{robot}", token.name)),
             _ => Ok(robot),
         }
-    }
-
-    /// Whether the caller may store a queue's import mapping. A producer may do so only if the queue has none.
-    pub async fn may_remember_mapping(self, queue: &Queue) -> bool {
-        let scope = Scope::Queue(queue.namespace());
-        self.may(Right::Operate, scope)
-            || (self.may(Right::Add, scope) && queue.mapping().await.is_ok_and(|mapping| mapping.is_none()))
     }
 
     /// Counts an upload against a token that may only attach results, until it is [forgotten](Rights::forget_upload) or
@@ -140,7 +134,8 @@ impl<'t> Rights<'t> {
     }
 
     /// A job can read its dependencies' outputs, so a token that could run the job must be allowed to read them too.
-    pub(crate) async fn check_dependencies(self, ledger: &Ledger, queue: &Namespace, jobs: &[JobSpec]) -> Result<()> {
+    #[doc(hidden)]
+    pub async fn check_dependencies(self, ledger: &Ledger, queue: &Namespace, jobs: &[JobSpec]) -> Result<()> {
         if self.may(Right::Read, Scope::AllQueues) {
             return Ok(());
         }

@@ -15,7 +15,8 @@ use super::{Encryption, MISSING_KEY, SUBJECT};
 use crate::ops::JobAction;
 
 impl Encryption {
-    pub(crate) fn encrypt_jobs(&self, jobs: &mut [JobSpec]) -> Result<()> {
+    #[doc(hidden)]
+    pub fn encrypt_jobs(&self, jobs: &mut [JobSpec]) -> Result<()> {
         let encrypt =
             |(index, job): (_, &mut JobSpec)| self.encrypt_payload(&mut job.payload).map_err(|error| error.at(index));
         jobs.iter_mut().enumerate().try_for_each(encrypt)

@@ -129,7 +129,8 @@ impl Encryption {
     }
 
     /// A warning if this is a server that has keys and any of the payloads is plain text.
-    pub(crate) fn plain_text_warning(&self, jobs: &[JobSpec]) -> Option<String> {
+    #[doc(hidden)]
+    pub fn plain_text_warning(&self, jobs: &[JobSpec]) -> Option<String> {
         (self.has_unused_keys && jobs.iter().any(|job| Envelope::of(&job.payload).is_none())).then(|| {
             "the payloads are stored as plain text, because a server does not encrypt what it is sent; to encrypt them, \
              add them with a client or an `orchestrator` command that has the key"
@@ -148,7 +149,8 @@ impl Encryption {
         !self.keys.is_empty() || self.fault.is_some()
     }
 
-    pub(crate) fn encrypt_payload(&self, payload: &mut Json) -> Result<()> {
+    #[doc(hidden)]
+    pub fn encrypt_payload(&self, payload: &mut Json) -> Result<()> {
         self.seal("", &self.readable, payload)
     }
 

@@ -15,9 +15,11 @@ const MAX_REASON: usize = 4_096;
 
 /// The actor and reason recorded for actions taken through a [`Ledger`].
 #[derive(Clone, Debug)]
-pub(crate) struct Author {
-    pub(crate) actor: Option<Label>,
-    pub(crate) reason: Option<String>,
+pub struct Author {
+    /// Who acts.
+    pub actor: Option<Label>,
+    /// Why.
+    pub reason: Option<String>,
 }
 
 impl Default for Author {
@@ -79,7 +81,8 @@ impl Ledger {
     }
 
     /// Records an action that has taken effect. A failure is only logged, so that the caller does not repeat it.
-    pub(crate) async fn audit(&self, action: String) {
+    #[doc(hidden)]
+    pub async fn audit(&self, action: String) {
         let Author { actor, reason } = self.author().clone();
         let entry = AuditEntry { at: self.clock().now(), action, actor, reason };
         let write = async {

@@ -17,8 +17,10 @@ use crate::access::rights::Rights;
 /// A local ledger, and what its caller may do there.
 #[derive(Debug)]
 pub struct CallerOps<'t> {
-    pub(crate) ledger: Ledger,
-    pub(crate) rights: Rights<'t>,
+    /// The ledger, which checks no rights itself.
+    pub ledger: Ledger,
+    /// What the caller may do.
+    pub rights: Rights<'t>,
 }
 
 impl<'t> CallerOps<'t> {
@@ -28,7 +30,7 @@ impl<'t> CallerOps<'t> {
     }
 
     /// A queue on which the caller has `right`.
-    pub(crate) fn queue(&self, right: Right, queue: &Namespace) -> Result<Queue> {
+    pub fn queue(&self, right: Right, queue: &Namespace) -> Result<Queue> {
         self.rights.require(right, Scope::Queue(queue))?;
         Ok(self.ledger.queue_at(queue))
     }

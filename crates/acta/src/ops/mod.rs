@@ -6,7 +6,6 @@
 //! | Jobs | [`Ledger::jobs`] |
 //! | Workflows | [`Jobs::graph`], [`Jobs::children`], [`Jobs::retry`], [`Claims::spawn`] |
 //! | Files | [`Queue::upload`], [`Claims::attach`], [`Jobs::attachments`] |
-//! | Imported files | [`Ledger::imports`] |
 //! | What needs attention | [`Ledger::alerts`], [`Ledger::failures`], [`Ledger::trends`] |
 //! | Queues | [`Ledger::queues`], [`Ledger::queue`] |
 //! | Lanes, limits, claims | [`Queue::lanes`], [`Queue::limits`], [`Queue::claims`] |
@@ -20,11 +19,10 @@ pub(crate) mod caller_ops;
 pub(crate) mod claims;
 mod concealing;
 mod erasing;
-pub(crate) mod imports;
+pub(crate) mod imported;
 pub(crate) mod jobs;
 pub(crate) mod queue;
 pub(crate) mod remote;
-pub(crate) mod replacing;
 mod storage;
 pub(crate) mod workflows;
 
@@ -41,16 +39,12 @@ pub use claims::verdicts::EmptyDetails;
 pub use claims::workers::WorkerStatus;
 pub use claims::{ClaimRequest, Claims, Renewal};
 pub use erasing::{Erasure, Match};
-pub use imports::mapping::ImportMapping;
-pub use imports::table::ImportTable;
-pub use imports::{Import, ImportCounts, Imports};
 pub use jobs::actions::{BulkOutcome, JobAction, Selection, Target};
 pub use jobs::adding::{AddOutcome, AddRequest, Added};
 pub use jobs::attachments::{Download, Upload};
 pub use jobs::failures::{FailureExample, FailureGroup, FailureVariant, Failures};
 pub(crate) use jobs::following::Followers;
 pub use jobs::following::Following;
-pub use jobs::preview::{AddPreview, SkippedRow};
 pub use jobs::restart_plans::RestartPlan;
 pub use jobs::search::ScanProgress;
 pub use jobs::view::{HistoryEntry, JobView};
@@ -60,7 +54,6 @@ pub use queue::lanes::{LanePage, LaneSummary, Lanes};
 pub use queue::limits::{LimitRequest, LimitView, Limits};
 pub use queue::settings::ConfigChange;
 pub use queue::summary::{QueueActivity, QueueList, QueueSummary, Rates, SummaryOptions};
-pub use replacing::{Change, Conflict, Difference, Exported};
 pub use storage::Storage;
 pub use workflows::graph::{Graph, GraphEdge, GraphNode};
 pub use workflows::patches::PatchCounts;
@@ -71,4 +64,5 @@ use crate::Ledger;
 pub use crate::schedule::ScheduleHandle;
 
 /// Jobs per read or write in an operation on many, and the largest page.
-pub(crate) const BATCH: usize = 1_000;
+#[doc(hidden)]
+pub const BATCH: usize = 1_000;

@@ -61,14 +61,16 @@ impl Schemas {
 }
 
 impl Schema {
-    pub(crate) fn check_all(&self, jobs: &[JobSpec]) -> Result<()> {
+    #[doc(hidden)]
+    pub fn check_all(&self, jobs: &[JobSpec]) -> Result<()> {
         jobs.iter().enumerate().try_for_each(|(index, job)| self.check(&job.payload).map_err(|error| error.at(index)))
     }
 }
 
 impl Ledger {
     /// A queue's current settings, without the lease and the retention, and its schema.
-    pub(crate) async fn policy(&self, queue: &Namespace) -> Result<(QueueConfig, Option<Schema>)> {
+    #[doc(hidden)]
+    pub async fn policy(&self, queue: &Namespace) -> Result<(QueueConfig, Option<Schema>)> {
         let read_at = Instant::now();
         let config = self.store().policies(vec![queue.clone()]).await?.pop().unwrap_or_default();
         let schema = match (self.schemas().latest(queue), &config.schema) {

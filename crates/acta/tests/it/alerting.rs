@@ -72,8 +72,7 @@ impl Watcher {
     }
 
     async fn finish(&self, round: Round<'_>, alerts: &[Alert], outboxes: &[&str]) {
-        let imports = self.failing.ledger.imports().list(None, 10).await.unwrap();
-        round.finish(&self.failing.ledger, alerts, outboxes, Some(&imports), |_, _| String::new()).await.unwrap();
+        round.finish(&self.failing.ledger, alerts, outboxes, Some(&[]), |_, _| String::new()).await.unwrap();
     }
 
     /// Evaluates after some seconds, and returns the texts of all events so far.

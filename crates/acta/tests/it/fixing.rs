@@ -1,7 +1,8 @@
 //! Finding, grouping and correcting failures through the operations API.
 
-use acta::ops::{Action, AddRequest, Exported, JobQuery, JobSpec, LimitRequest};
+use acta::ops::{Action, AddRequest, JobQuery, JobSpec, LimitRequest};
 use acta::{FailureKind, JobId, Json, Outcome, State};
+use acta_import::{Exported, ImportRequest, Importer};
 
 use crate::common::failing::{Failing, QUEUE, failed, keyed, rejected};
 
@@ -73,12 +74,12 @@ async fn a_search_stops_at_its_budget_and_continues_from_its_cursor() {
 #[tokio::test]
 async fn only_open_failures_are_replaced_and_a_repeat_adds_nothing() {
     let failing = Failing::new();
-    let Failing { ledger, queue, fixture } = &failing;
+    let (Failing { ledger, fixture, .. }, queue) = (&failing, importer(&failing));
     let open = failing.run("failed", 4, rejected).await;
     let twin = failing.run("failed", 1, rejected).await;
     failing.run("done", 1, |_| Outcome::Succeeded(None)).await;
     ledger.jobs().mark_handled(&open[3]).await.unwrap();
-    queue.add(AddRequest::new(vec![keyed("running", "1")])).await.unwrap();
+    queue.add(ImportRequest::new(vec![keyed("running", "1")])).await.unwrap();
     fixture.claim_one(QUEUE, "r").await;
     let rows = [
         ("failed-1", None, None),
@@ -92,7 +93,7 @@ async fn only_open_failures_are_replaced_and_a_repeat_adds_nothing() {
         ("running", None, Some("not finished")),
         ("new", None, None),
     ];
-    let request = AddRequest::new(rows.iter().map(|(key, ..)| keyed(key, "2")).collect())
+    let request = ImportRequest::new(rows.iter().map(|(key, ..)| keyed(key, "2")).collect())
         .replacing_failed(rows.iter().map(|(_, id, _)| id.clone().map(|id| Exported::new(id, None))).collect());
     let preview = queue.preview(&request).await.unwrap();
     assert_eq!((preview.new, preview.replaced, preview.skipped), (1, 2, 7));
@@ -107,20 +108,24 @@ async fn only_open_failures_are_replaced_and_a_repeat_adds_nothing() {
     assert_eq!(changed.collect::<Vec<_>>(), ["failed-1", "failed-0", "new"]);
 
     let keyless =
-        AddRequest::new(vec![keyed("failed-2", "3"), JobSpec::new(Json::null())]).replacing_failed(Vec::new());
+        ImportRequest::new(vec![keyed("failed-2", "3"), JobSpec::new(Json::null())]).replacing_failed(Vec::new());
     assert!(queue.add(keyless).await.unwrap_err().to_string().contains("choose a key column"));
     assert_eq!(fixture.state(&open[2]).await, State::Failed);
 }
 
+fn importer(failing: &Failing) -> Importer {
+    Importer::new(&failing.ledger, failing.queue.namespace())
+}
+
 /// Why each row was skipped, or whether it was replaced or is new.
-async fn fates(failing: &Failing, request: AddRequest) -> Vec<String> {
-    let items = failing.queue.add(request).await.unwrap().items;
+async fn fates(failing: &Failing, request: ImportRequest) -> Vec<String> {
+    let items = importer(failing).add(request).await.unwrap().items;
     let word = |is_replaced| if is_replaced { "replaced" } else { "new" }.to_owned();
     items.into_iter().map(|item| item.skipped.unwrap_or_else(|| word(item.replaced))).collect()
 }
 
-fn replacing(rows: &[(&str, &str, Option<&JobId>)]) -> AddRequest {
-    AddRequest::new(rows.iter().map(|(key, payload, _)| keyed(key, payload)).collect())
+fn replacing(rows: &[(&str, &str, Option<&JobId>)]) -> ImportRequest {
+    ImportRequest::new(rows.iter().map(|(key, payload, _)| keyed(key, payload)).collect())
         .replacing_failed(rows.iter().map(|(.., id)| id.map(|id| Exported::new(id.clone(), None))).collect())
 }
 
@@ -150,7 +155,7 @@ async fn a_replacement_books_no_key_twice() {
     for (fate, expected) in fates(&failing, request).await.iter().zip(expected) {
         assert!(fate.contains(expected), "{fate}");
     }
-    let repeated = failing.queue.add(replacing(&[("new", "1", None), ("new", "2", None)])).await.unwrap_err();
+    let repeated = importer(&failing).add(replacing(&[("new", "1", None), ("new", "2", None)])).await.unwrap_err();
     assert!(repeated.to_string().contains("in an earlier row too"), "{repeated}");
 }
 
@@ -159,20 +164,20 @@ async fn an_old_report_or_a_repeated_request_does_not_restart_a_later_failure() 
     let failing = Failing::new();
     let id = failing.run("k", 1, rejected).await.remove(0);
     let origin = Exported::new(id.clone(), failing.ledger.job(&id).await.unwrap().job.standing.finished_at);
-    let report = AddRequest::new(vec![keyed("k-0", "2")]).replacing_failed(vec![Some(origin)]);
+    let report = ImportRequest::new(vec![keyed("k-0", "2")]).replacing_failed(vec![Some(origin)]);
     for request in [report, replacing(&[("k-0", "3", None)]).idempotent("key", "body")] {
         assert_eq!(fates(&failing, request.clone()).await, ["replaced"]);
         fail_again(&failing).await;
         assert!(fates(&failing, request).await[0].contains("has run again since"));
     }
-    assert!(failing.queue.add(replacing(&[("k-0", "4", None)]).idempotent("key", "other")).await.is_err());
+    assert!(importer(&failing).add(replacing(&[("k-0", "4", None)]).idempotent("key", "other")).await.is_err());
     assert_eq!(failing.fixture.state(&id).await, State::Failed);
 }
 
 #[tokio::test]
 async fn accidents_of_a_spreadsheet_are_refused_or_pointed_out() {
     let failing = Failing::new();
-    failing.queue.add(AddRequest::new(vec![keyed("k", r#"{"n":123456789012,"zip":"007"}"#)])).await.unwrap();
+    importer(&failing).add(ImportRequest::new(vec![keyed("k", r#"{"n":123456789012,"zip":"007"}"#)])).await.unwrap();
     fail_again(&failing).await;
     for (payload, replaced, expected) in [
         ("null", 0, "none of the job's members"),
@@ -183,7 +188,7 @@ async fn accidents_of_a_spreadsheet_are_refused_or_pointed_out() {
         (r#"{"n":1,"zip":"7"}"#, 1, "loses its leading zeros"),
         (r#"{"n":1,"zip":"008","more":1}"#, 1, ""),
     ] {
-        let preview = failing.queue.preview(&replacing(&[("k", payload, None)])).await.unwrap();
+        let preview = importer(&failing).preview(&replacing(&[("k", payload, None)])).await.unwrap();
         let said: String = preview.skip_reasons.into_iter().map(|skip| skip.reason).chain(preview.warnings).collect();
         assert_eq!((preview.replaced, said.is_empty()), (replaced, expected.is_empty()), "{payload}");
         assert!(said.contains(expected), "{said}");
@@ -195,15 +200,15 @@ async fn a_preview_warns_of_rows_that_would_be_added_again() {
     let failing = Failing::new();
     failing.run("k", 2, rejected).await;
     let request =
-        AddRequest::new(vec![keyed("k-0", "1"), keyed("n", "1"), keyed("n", "1"), JobSpec::new(Json::null())]);
-    let preview = failing.queue.preview(&request).await.unwrap();
+        ImportRequest::new(vec![keyed("k-0", "1"), keyed("n", "1"), keyed("n", "1"), JobSpec::new(Json::null())]);
+    let preview = importer(&failing).preview(&request).await.unwrap();
     assert!(preview.new == 4 && preview.warnings[0].contains("already has 1 of the first 3 keys"), "{preview:?}");
     failing.fixture.configure(QUEUE, r#"{"uniqueKeys": true}"#).await;
     for expected in [(3, 1), (1, 3)] {
-        let preview = failing.queue.preview(&request).await.unwrap();
+        let preview = importer(&failing).preview(&request).await.unwrap();
         assert_eq!((preview.new, preview.skipped), expected);
         assert!(preview.warnings[0].contains("without a key are never deduplicated: 1"), "{preview:?}");
-        failing.queue.add(request.clone()).await.unwrap();
+        importer(&failing).add(request.clone()).await.unwrap();
     }
 }
 

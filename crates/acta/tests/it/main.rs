@@ -14,7 +14,6 @@ mod fixing;
 mod footprint;
 mod freezing;
 mod guide;
-mod imports;
 mod interruptions;
 mod layers;
 mod middleware;

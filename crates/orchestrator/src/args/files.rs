@@ -113,7 +113,7 @@ pub(crate) struct ExportArgs {
     pub(crate) output: Option<std::path::PathBuf>,
 }
 
-impl From<Format> for acta_ops::import::Format {
+impl From<Format> for acta_import::file::Format {
     fn from(format: Format) -> Self {
         match format {
             Format::Jsonl => Self::Jsonl,

@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal;
 
-use acta_ops::import::Format;
+use acta_import::file::Format;
 use anyhow::Result;
 
 use crate::args::ExportArgs;
@@ -25,7 +25,7 @@ pub(crate) async fn export(settings: &Settings, printer: &Printer, args: &Export
         return Err(CliError::new(Exit::Usage, "a workbook cannot be printed").hint("add --output report.xlsx").into());
     }
     let query = args.which.filter(settings, 1)?;
-    let mut report = acta_ops::export::export(&settings.open(printer).await?, query, format).await?;
+    let mut report = acta_import::export(&settings.open(printer).await?, query, format).await?;
     if let Some(path) = &args.output {
         acta_store::private_file()
             .write(true)

@@ -2,8 +2,9 @@
 
 use acta::Ledger;
 use acta::internal::text::{CountExt, TextExt, TimeExt};
-use acta::ops::{Conflict, Import, JobQuery};
+use acta::ops::JobQuery;
 use acta_core::{Handled, Label};
+use acta_import::{Conflict, Import, Imports};
 use anyhow::Result;
 use serde::Serialize;
 use serde_json::json;
@@ -20,7 +21,7 @@ pub(super) async fn imports(settings: &Settings, printer: &Printer, command: Imp
     let ledger = settings.open(printer).await?;
     match command {
         ImportsCommand::List { queue, limit } => {
-            let imports = ledger.imports().list(queue.namespace()?.as_ref(), limit.into()).await?;
+            let imports = Imports::of(&ledger).list(queue.namespace()?.as_ref(), limit.into()).await?;
             printer.list(&imports, "no imports", &["ID", "QUEUE", "FILE", "BY", "SENT", "PROGRESS"], |import| {
                 let Import { id, queue, file, sent_at, .. } = import;
                 vec![
@@ -35,16 +36,16 @@ pub(super) async fn imports(settings: &Settings, printer: &Printer, command: Imp
         }
         ImportsCommand::Show { id } => show(&ledger, printer, &id).await.map(|()| Exit::Done),
         ImportsCommand::Handle { id, why } => {
-            let import = why.on(&ledger)?.imports().mark_handled(&id).await?;
+            let import = Imports::of(&why.on(&ledger)?).mark_handled(&id).await?;
             printer.result(&import, &format!("{} marked as handled", import.conflicts.of("conflict")))
         }
         ImportsCommand::Cancel { id, yes, why } => {
-            let Import { file, counts, .. } = ledger.imports().get(&id).await?;
+            let Import { file, counts, .. } = Imports::of(&ledger).get(&id).await?;
             let consequence = format!("{} of {file} will be cancelled", counts.remaining.of("remaining item"));
             if !yes && !confirm::ask(printer, &consequence, confirm::PASS_YES).await? {
                 return Ok(Exit::Done);
             }
-            let outcome = why.on(&ledger)?.imports().cancel(&id).await?;
+            let outcome = Imports::of(&why.on(&ledger)?).cancel(&id).await?;
             let (cancelled, running) = (outcome.changed, outcome.refused);
             printer
                 .complain("hint: import the right file now, even if you already have; this one may have held its keys");
@@ -80,8 +81,8 @@ struct Shown {
 }
 
 async fn show(ledger: &Ledger, printer: &Printer, id: &str) -> Result<()> {
-    let import = ledger.imports().get(id).await?;
-    let conflicts = if import.conflicts > 0 { ledger.imports().conflicts(id).await? } else { Vec::new() };
+    let import = Imports::of(&ledger).get(id).await?;
+    let conflicts = if import.conflicts > 0 { Imports::of(&ledger).conflicts(id).await? } else { Vec::new() };
     if printer.is_json() {
         return printer.json(&Shown { import, conflicting_rows: conflicts });
     }

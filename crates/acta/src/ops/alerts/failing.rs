@@ -134,23 +134,3 @@ pub(super) async fn of_dependents(ledger: &Ledger, queues: &[QueueSummary]) -> R
     };
     Ok(queues.iter().filter_map(alert).collect())
 }
-
-pub(super) async fn of_imports(ledger: &Ledger, queues: &[QueueSummary]) -> Result<Vec<Alert>> {
-    let all = ledger.perform().open_conflicts().await?;
-    let alert = |queue: &QueueSummary| {
-        let own: Vec<_> = all.iter().filter(|open| open.queue == queue.namespace).collect();
-        let (oldest, later) = own.split_first()?;
-        let others =
-            if later.is_empty() { String::new() } else { format!(" and {}", (later.len() as u64).of("later file")) };
-        let rows = own.iter().map(|open| open.count).sum::<u64>().of("row");
-        let detail = format!(
-            "Left out with other values than the queue has: {rows} of {} ({}){others}.",
-            oldest.file, oldest.import
-        );
-        Some(Alert {
-            import: Some(oldest.import.clone()),
-            ..Alert::of_queue(AlertKind::ImportConflicts, &queue.namespace, detail)
-        })
-    };
-    Ok(queues.iter().filter_map(alert).collect())
-}

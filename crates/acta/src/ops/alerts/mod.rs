@@ -176,7 +176,8 @@ impl Alert {
         }
     }
 
-    fn of_queue(kind: AlertKind, queue: &Namespace, detail: String) -> Self {
+    #[doc(hidden)]
+    pub fn of_queue(kind: AlertKind, queue: &Namespace, detail: String) -> Self {
         Self { queue: Some(queue.clone()), ..Self::new(kind, queue.name().as_str(), detail) }
     }
 
@@ -216,7 +217,7 @@ impl Ledger {
         let held = sampling::Samples::held(self, queues).await?;
         alerts.extend(robots::alerts(self, queues, &held).await?);
         alerts.extend(failing::of_dependents(self, queues).await?);
-        alerts.extend(failing::of_imports(self, queues).await?);
+        alerts.extend(self.import_rules().alerts(self, queues).await?);
         alerts.extend(waiting::alerts(self, queues, &held).await?);
         alerts.extend(self.schedule_alerts().await?);
         if !self.is_remote() {

@@ -14,9 +14,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::Ledger;
-use crate::internal::text::CountExt;
 use crate::internal::{random_hex, sha256};
-use crate::ops::{AddRequest, Alert, AlertKind, Import};
+use crate::ops::{AddRequest, Alert, AlertKind};
 use crate::records::Records;
 
 const WATCHES: Records<Watch> = Records::of(RecordKind::Alerts);
@@ -163,28 +162,39 @@ impl Condition {
     }
 }
 
-fn import_event(import: &Import, now: Timestamp) -> Result<Event> {
-    let sender = import.actor.as_ref().map_or_default(|actor| format!(", sent by {actor}"));
-    let detail = format!("{} in {}{sender}: {}.", import.added.of("item"), import.queue.path(), import.counts);
-    let title = if import.counts.failed > 0 { "Import finished with failures" } else { "Import finished" };
-    let text = as_chat_text(&format!("{title}, {}: {detail}", import.file));
-    let mut data = json!(import);
-    (data["title"], data["subject"], data["detail"]) = (title.into(), json!(import.file), detail.into());
-    let body = json!({ "type": "import.finished", "timestamp": now, "text": text, "data": data });
+/// An import that has finished.
+#[derive(Clone, Debug)]
+pub struct FinishedImport {
+    pub id: Name,
+    pub queue: Namespace,
+    pub at: Timestamp,
+    /// For a chat.
+    pub text: String,
+    /// The event's `data`.
+    pub data: Value,
+}
+
+fn import_event(import: &FinishedImport, now: Timestamp) -> Result<Event> {
+    let text = as_chat_text(&import.text);
+    let body = json!({ "type": "import.finished", "timestamp": now, "text": text, "data": import.data });
     Ok(Event { id: format!("evt_{}", random_hex::<16>()?), condition: import.id.to_string(), body })
 }
 
 impl Watch {
     /// A new recipient is not told of the imports that have already finished.
-    fn follow_imports(&mut self, subscription: &Subscription, imports: &[Import], now: Timestamp) -> Result<()> {
+    fn follow_imports(
+        &mut self,
+        subscription: &Subscription,
+        imports: &[FinishedImport],
+        now: Timestamp,
+    ) -> Result<()> {
         let (known, mut ends) = (self.imports.take(), BTreeMap::new());
-        for import in imports.iter().rev().filter(|import| subscription.imports && import.added > 0) {
-            let Some(end) = import.finished_at else { continue };
-            let is_news = known.as_ref().is_some_and(|known| known.get(&import.id) < Some(&end));
+        for import in imports.iter().rev().filter(|_| subscription.imports) {
+            let is_news = known.as_ref().is_some_and(|known| known.get(&import.id) < Some(&import.at));
             if is_news && subscription.covers(Some(&import.queue)) {
                 self.pending.push(import_event(import, now)?);
             }
-            ends.insert(import.id.clone(), end);
+            ends.insert(import.id.clone(), import.at);
         }
         self.imports = subscription.imports.then_some(ends);
         Ok(())
@@ -279,7 +289,7 @@ impl<'s> Round<'s> {
         ledger: &Ledger,
         alerts: &[Alert],
         outboxes: &[&str],
-        imports: Option<&[Import]>,
+        imports: Option<&[FinishedImport]>,
         seal: impl Fn(&str, &str) -> String,
     ) -> Result<()> {
         let Self { subscription, mut watch, version } = self;

@@ -88,7 +88,7 @@ impl Jobs {
         Box::pin(self.forget_tenants(queue, &free)).await?;
         let erased = self.erase_and_audit(queue, &free).await?;
         let gone = free.iter().zip(&erased).filter(|(_, result)| result.is_ok()).map(|(id, _)| id);
-        Box::pin(self.ledger.queue_at(queue).erase_conflicts(&gone.collect())).await?;
+        Box::pin(self.ledger.queue_at(queue).erase_quotes(&gone.collect())).await?;
         let mut erased = erased.into_iter();
         while purge_step(&**self.ledger.store()).await? {}
         Ok(ids.iter().filter_map(|id| refusals.get(id).cloned().map(Err).or_else(|| erased.next())).collect())

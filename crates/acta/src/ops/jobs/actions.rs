@@ -190,9 +190,9 @@ impl Jobs {
         self.apply(id, &Action::Restart).await
     }
 
-    /// Like [`Jobs::restart`], with a new payload. The job keeps its id, and its history keeps the old payload. Its key
-    /// changes only if an import has taken that from a column that is corrected. A job with saved steps is refused, because
-    /// they have used the old payload; [apply](Jobs::apply) a [`Restart`] that says which to keep.
+    /// Like [`Jobs::restart`], with a new payload. The job keeps its id, and its history keeps the old payload. A job with
+    /// saved steps is refused, because they have used the old payload; [apply](Jobs::apply) a [`Restart`] that says which
+    /// to keep. So is a row of an imported file, whose key only the Orchestrator can move.
     pub async fn correct(&self, id: &JobId, payload: Json) -> Result<Operated> {
         self.apply(id, Amendment::Restart(Restart::with_payload(payload))).await
     }
@@ -359,7 +359,7 @@ impl Jobs {
     async fn encrypted(&self, id: &JobId, action: &JobAction) -> Result<JobAction> {
         let action = match action.clone() {
             JobAction::Amend(amendment) if self.ledger.encrypts() => {
-                Box::pin(self.with_key(id, amendment)).await?.into()
+                self.ledger.import_rules().with_key(&self.ledger, id, amendment).await?.into()
             }
             action => action,
         };
@@ -367,12 +367,16 @@ impl Jobs {
     }
 
     /// Amends jobs. After an error, some jobs at the start of the list may have changed.
-    pub(crate) async fn amend(
-        &self,
-        queue: &Namespace,
-        jobs: Vec<(JobId, Amendment)>,
-    ) -> Result<Vec<Result<Operated>>> {
+    #[doc(hidden)]
+    pub async fn amend(&self, queue: &Namespace, jobs: Vec<(JobId, Amendment)>) -> Result<Vec<Result<Operated>>> {
         complete(self.amend_in_parts(queue, jobs).await?)
+    }
+
+    /// Amends one job. The inner error is that job's own.
+    #[doc(hidden)]
+    pub async fn amend_one(&self, queue: &Namespace, id: &JobId, amendment: Amendment) -> Result<Result<Operated>> {
+        let result = self.amend_in_parts(queue, vec![(id.clone(), amendment)]).await?.pop();
+        Ok(result.unwrap_or_else(|| Err(Error::not_found("job", id.as_str()))))
     }
 
     /// Like [`Jobs::amend`], but returns the results of the first jobs even if a later part [has failed](is_fault).
@@ -427,7 +431,7 @@ impl CallerOps<'_> {
         let refused: Vec<_> =
             ids.iter().zip(&results).filter(|(_, result)| is_cancelled(result)).map(|(id, _)| id).collect();
         if !refused.is_empty() {
-            let free = Box::pin(self.ledger.queue_at(&queue).reinstate(&refused)).await?;
+            let free = self.ledger.import_rules().reinstate(&self.ledger, &queue, &refused).await?;
             let (indexes, free): (Vec<_>, Vec<_>) =
                 ids.into_iter().enumerate().filter(|(_, id)| free.contains(id)).unzip();
             for (index, result) in indexes.into_iter().zip(self.operate_once(queue, free, action).await?) {
@@ -455,7 +459,7 @@ impl CallerOps<'_> {
             self.ledger.policy(&queue).await?.1.map_or(Ok(()), |schema| schema.check(payload))?;
             let mut results = Vec::new();
             for id in &ids {
-                let result = Box::pin(jobs.correct_one(&queue, id, amendment.clone())).await;
+                let result = self.ledger.import_rules().correct(&self.ledger, &queue, id, amendment.clone()).await;
                 results.push(result.map_err(|error| if results.is_empty() { error } else { midway(error) })?);
             }
             return Ok(results);

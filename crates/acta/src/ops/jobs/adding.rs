@@ -1,45 +1,33 @@
 //! Adding jobs that have no Rust type.
 
-use acta_core::interface::{Delivered, Enqueued, JobBatch, JobQuery, RequestKey, Restart};
+use acta_core::interface::{Delivered, Enqueued, JobBatch, RequestKey};
 use acta_core::model::JobSpec;
 use acta_core::value::envelope::is_encrypted;
 use acta_core::value::pointer::has_value_at;
-use acta_core::{Error, JobId, Label, Name, Namespace, QueueConfig, Result, State};
+use acta_core::{Error, JobId, Label, Namespace, QueueConfig, Result, State};
 use serde::Serialize;
 
 use crate::Middleware as _;
 use crate::access::grants::Right;
-use crate::ops::imports::SourceFile;
-use crate::ops::replacing::{Comparison, Fate, SheetRow};
-use crate::ops::{CallerOps, Conflict, Exported, Import, ImportTable, Queue};
+use crate::ops::{CallerOps, Queue};
 
 /// The most keys to check for warnings.
 const MAX_CHECKED: usize = 1_000;
-pub(crate) const MAX_WARNINGS: usize = 10;
-/// How many of a queue's latest jobs show whether it is encrypted.
-const LATEST: usize = 10;
-const IMPORT_ENCRYPTED: &str = "the queue's jobs are encrypted, and this file would be stored as plain text; import it \
-    with `orchestrator jobs import` where the encryption keys are set";
-pub(crate) const CORRECT_ENCRYPTED: &str = "rows cannot correct encrypted jobs; use `orchestrator jobs restart ID \
-    --payload` where the encryption keys are set";
+/// The most warnings of one kind.
+pub const MAX_WARNINGS: usize = 10;
 
 /// Jobs to add, all or none.
 #[derive(Clone, Debug)]
 pub struct AddRequest {
     pub(crate) jobs: Vec<JobSpec>,
     pub(crate) key_and_digest: Option<(String, String)>,
-    /// Set if failed jobs are replaced.
-    pub(crate) origins: Option<Vec<Option<Exported>>>,
-    /// What becomes of the saved steps of a replaced job whose payload changes.
-    pub(crate) steps: Option<Restart>,
-    pub(crate) file: Option<SourceFile>,
     pub(crate) is_shared: bool,
 }
 
 impl AddRequest {
     /// A request for these jobs.
     pub fn new(jobs: Vec<JobSpec>) -> Self {
-        Self { jobs, key_and_digest: None, origins: None, steps: None, file: None, is_shared: false }
+        Self { jobs, key_and_digest: None, is_shared: false }
     }
 
     /// Says whether the jobs come from separate callers. A queue with a cap on its backlog then refuses the request,
@@ -47,41 +35,6 @@ impl AddRequest {
     #[doc(hidden)]
     pub fn shared(self, is_shared: bool) -> Self {
         Self { is_shared, ..self }
-    }
-
-    /// Records the request as the [`Import`] of a file with this name and hexadecimal SHA-256. Jobs without a name get
-    /// the one that the queue's workers run, if they run only one.
-    pub fn imported_from(self, name: &str, sha256: &str) -> Self {
-        Self {
-            file: Some(SourceFile { name: name.into(), sha256: sha256.into(), rows: Vec::new(), table: None }),
-            ..self
-        }
-    }
-
-    /// For an imported table: the row of each job, and how they were read.
-    #[doc(hidden)]
-    pub fn with_rows(self, rows: Vec<SheetRow>, table: Option<ImportTable>) -> Self {
-        Self { file: self.file.map(|file| SourceFile { rows, table, ..file }), ..self }
-    }
-
-    /// Makes each job that matches a failed job replace that job's payload and restart it. A job that matches any other
-    /// existing job is skipped, and the rest are added.
-    ///
-    /// Jobs match by key, unless `origins` names an existing job at the same index, as a report does. The request takes
-    /// up to 50,000 jobs. It is not atomic, but can be repeated.
-    pub fn replacing_failed(mut self, origins: Vec<Option<Exported>>) -> Self {
-        // A job with an origin is never added, so its dependencies need not exist any more.
-        for (job, _) in self.jobs.iter_mut().zip(&origins).filter(|(_, origin)| origin.is_some()) {
-            (job.attributes.after, job.attributes.always) = (Vec::new(), false);
-        }
-        Self { origins: Some(origins), ..self }
-    }
-
-    /// Says which saved steps to keep where a failed job gets another payload. Without that, such a job is skipped.
-    pub fn with_steps(self, choice: &Restart) -> Self {
-        let mut steps = Restart::default().keeping_steps(choice.keep_steps);
-        steps.from_step.clone_from(&choice.from_step);
-        Self { steps: Some(steps).filter(|steps| *steps != Restart::default()), ..self }
     }
 
     /// Makes the request safe to repeat under `key`. `digest` identifies its content: for an hour, a different digest
@@ -117,11 +70,13 @@ pub struct Added {
 
 impl Added {
     /// Whether it answers a request that was sent before under the same idempotency key.
-    pub(crate) fn is_repeat(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_repeat(&self) -> bool {
         self.state.is_none() && self.skipped.is_none()
     }
 
-    pub(crate) fn existing(id: JobId, state: Option<State>) -> Self {
+    #[doc(hidden)]
+    pub fn existing(id: JobId, state: Option<State>) -> Self {
         Self { id, created: false, state, payload_differs: false, replaced: false, skipped: None }
     }
 }
@@ -134,92 +89,28 @@ impl From<Enqueued> for Added {
 
 /// The result of an [`AddRequest`].
 #[derive(Clone, Debug, Serialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(rename_all = "camelCase")]
 #[non_exhaustive]
-#[cfg_attr(feature = "openapi", schema(as = AddedItems))]
 pub struct AddOutcome {
     /// One for each job, in order.
     pub items: Vec<Added>,
-    /// What the sender may not have intended, such as a key or a file that was added again.
+    /// What the sender may not have intended, such as a key that was added again.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// For a file that added or replaced items: its import.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub import: Option<Import>,
-    /// For a file: the rows that were left out although they differ from their jobs.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub conflicts: Vec<Conflict>,
-    /// The id of the import that has recorded those.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub conflicts_in: Option<Name>,
-}
-
-impl AddOutcome {
-    pub(crate) fn new(items: Vec<Added>, warnings: Vec<String>) -> Self {
-        Self { items, warnings, import: None, conflicts: Vec::new(), conflicts_in: None }
-    }
 }
 
 impl Queue {
     /// Adds jobs, and creates the queue if needed.
-    pub async fn add(&self, request: AddRequest) -> Result<AddOutcome> {
+    pub async fn add(&self, mut request: AddRequest) -> Result<AddOutcome> {
         // A local add encrypts later, after the other middleware.
-        let request = if self.ledger.is_remote() { self.encrypted(request)? } else { request };
+        if self.ledger.is_remote() {
+            self.ledger.encryption().encrypt_jobs(&mut request.jobs)?;
+        }
         self.ledger.perform().add(self.namespace.clone(), request).await
     }
 
-    pub(crate) fn encrypted(&self, mut request: AddRequest) -> Result<AddRequest> {
-        self.check_comparable(&request)?;
-        self.ledger.encryption().encrypt_jobs(&mut request.jobs).map(|()| request)
-    }
-
-    /// Refuses a correction if this handle encrypts: its rows are compared with the stored jobs, possibly on a server.
-    fn check_comparable(&self, request: &AddRequest) -> Result<()> {
-        if request.origins.is_some() && self.ledger.encrypts() {
-            return Err(Error::conflict(CORRECT_ENCRYPTED));
-        }
-        Ok(())
-    }
-
-    /// Refuses a file that would bring plain text into a queue whose latest jobs are encrypted.
-    async fn check_stays_encrypted(&self, request: &AddRequest) -> Result<()> {
-        self.check_comparable(request)?;
-        let is_plain = |job: &JobSpec| !self.ledger.encrypts() && !is_encrypted(&job.payload);
-        let why = match request {
-            AddRequest { origins: Some(_), .. } => CORRECT_ENCRYPTED,
-            AddRequest { file: Some(_), jobs, .. } if jobs.iter().any(is_plain) => IMPORT_ENCRYPTED,
-            _ => return Ok(()),
-        };
-        match self.ledger.store().search(JobQuery::new().queue(&self.namespace).limit(LATEST)).await {
-            Ok(latest) if latest.jobs.iter().any(|found| is_encrypted(&found.job.identity.payload)) => {
-                Err(Error::conflict(why))
-            }
-            Err(error) if !error.is_not_found() => Err(error),
-            _ => Ok(()),
-        }
-    }
-
-    pub(crate) async fn add_or_replace(&self, request: AddRequest) -> Result<AddOutcome> {
-        if request.origins.is_some() {
-            let fates = Box::pin(self.fates(&request)).await?;
-            return Box::pin(self.carry_out(request, fates)).await;
-        }
-        self.add_new(request).await
-    }
-
-    /// Like [`Queue::add_or_replace`], and compares the rows that are left out with their jobs.
-    pub(in crate::ops) async fn add_file(&self, request: AddRequest) -> Result<(AddOutcome, Comparison)> {
-        let fates = self.fates(&request).await?;
-        let mut comparison = self.compare(&request, &fates).await?;
-        self.adopt_withdrawn(&mut comparison).await?;
-        let are_all_new = request.origins.is_none() && fates.iter().all(|fate| matches!(fate, Fate::New));
-        let outcome = if are_all_new { self.add_new(request).await? } else { self.carry_out(request, fates).await? };
-        Ok((outcome, comparison))
-    }
-
-    pub(crate) async fn add_new(&self, request: AddRequest) -> Result<AddOutcome> {
-        let AddRequest { mut jobs, key_and_digest, is_shared, .. } = request;
+    #[doc(hidden)]
+    pub async fn add_new(&self, request: AddRequest) -> Result<AddOutcome> {
+        let AddRequest { mut jobs, key_and_digest, is_shared } = request;
         for (index, job) in jobs.iter_mut().enumerate() {
             self.ledger.stack.enqueue(&self.namespace, job).map_err(|error| error.at(index))?;
         }
@@ -256,10 +147,11 @@ impl Queue {
         // The jobs are added, so a failed check must not fail the call.
         warnings
             .extend(self.key_warnings(&config, &keys, &items).await.unwrap_or_else(|error| vec![error.to_string()]));
-        Ok(AddOutcome::new(items, warnings))
+        Ok(AddOutcome { items, warnings })
     }
 
-    pub(crate) fn request_key(&self, key: &str, digest: &str) -> Result<RequestKey> {
+    #[doc(hidden)]
+    pub fn request_key(&self, key: &str, digest: &str) -> Result<RequestKey> {
         RequestKey::new(&self.namespace, key, digest, self.ledger.clock().now())
     }
 
@@ -324,7 +216,8 @@ impl Queue {
     }
 }
 
-pub(crate) fn keyless_warning(config: &QueueConfig, keyless: usize) -> Option<String> {
+/// What there is to say about so many jobs without a key.
+pub fn keyless_warning(config: &QueueConfig, keyless: usize) -> Option<String> {
     (config.unique_keys && keyless > 0)
         .then(|| format!("the queue has unique keys, but items without a key are never deduplicated: {keyless}"))
 }
@@ -347,22 +240,13 @@ fn added(delivered: Delivered) -> Result<Added> {
 }
 
 impl CallerOps<'_> {
-    /// The queue, if the caller may add these jobs to it.
-    pub(crate) async fn admit(&self, namespace: &Namespace, request: &AddRequest) -> Result<Queue> {
-        let queue = self.queue(if request.origins.is_some() { Right::Operate } else { Right::Add }, namespace)?;
-        queue.check_stays_encrypted(request).await?;
-        self.rights.check_dependencies(&self.ledger, namespace, &request.jobs).await.map(|()| queue)
-    }
-
     /// [`Queue::add`] for the caller.
     pub async fn add(&self, namespace: &Namespace, mut request: AddRequest) -> Result<AddOutcome> {
-        let queue = self.admit(namespace, &request).await?;
+        let queue = self.queue(Right::Add, namespace)?;
+        self.rights.check_dependencies(&self.ledger, namespace, &request.jobs).await?;
         self.rights.sign(namespace, &mut request.jobs);
         let plain_text = self.ledger.encryption().plain_text_warning(&request.jobs);
-        let mut outcome = match &request.file {
-            Some(file) => Box::pin(self.import_file(&queue, queue.new_import(file)?, request)).await?,
-            None => queue.add_or_replace(request).await?,
-        };
+        let mut outcome = queue.add_new(request).await?;
         outcome.warnings.extend(plain_text);
         Ok(outcome)
     }

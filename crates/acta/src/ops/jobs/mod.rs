@@ -3,7 +3,6 @@
 pub(crate) mod actions;
 pub(crate) mod adding;
 pub(crate) mod attachments;
-mod correcting;
 pub(crate) mod diagnosis;
 pub(crate) mod failures;
 pub(crate) mod following;
@@ -12,7 +11,6 @@ pub(crate) mod lookup;
 mod pauses;
 #[doc(hidden)]
 pub mod phases;
-pub(crate) mod preview;
 pub(crate) mod restart_plans;
 pub(crate) mod search;
 #[doc(hidden)]
@@ -139,7 +137,7 @@ impl Jobs {
         query.check()?;
         let (mut query, scan) = query.split();
         if let Some(id) = scan.import() {
-            self.ledger.perform().import_record(id.into()).await?.narrow(&mut query);
+            self.ledger.import_rules().narrow(&self.ledger, id, &mut query).await?;
         }
         if !scan.is_empty() {
             return self.scan(query, &scan).await;

@@ -2,6 +2,7 @@
 
 pub(crate) mod bare_names;
 pub(crate) mod failure_queues;
+mod jobdefs;
 pub(crate) mod lanes;
 pub(crate) mod limit_holds;
 pub(crate) mod limits;
@@ -158,10 +159,6 @@ impl CallerOps<'_> {
             .forget_imports()
             .await
             .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its imports"));
-        queue
-            .forget_mapping()
-            .await
-            .unwrap_or_else(|error| tracing::warn!(%error, "a deleted queue keeps its import mapping"));
         queue
             .change_gate(|gate| {
                 *gate = Gate::default();

@@ -15,17 +15,13 @@ use super::Performer;
 use super::declare::calls;
 use crate::access::grants::Scope;
 use crate::ops::claims::workers::Troubles;
-use crate::ops::imports::SourceFile;
-use crate::ops::imports::conflicts::OpenConflicts;
-use crate::ops::replacing::{Cell, SheetRow};
-use crate::ops::{
-    AddOutcome, AddPreview, Added, Author, BulkOutcome, CallerOps, Change, ClaimRequest, Conflict, EmptyDetails,
-    Exported, Import, ImportMapping, ImportTable, JobAction, SkippedRow,
-};
+use crate::ops::{AddOutcome, Added, Author, BulkOutcome, CallerOps, ClaimRequest, EmptyDetails, JobAction};
 use crate::{Schedule, ScheduleStatus};
 
 /// How long a server keeps a [`Call::Changed`] waiting.
 pub(super) const WATCH: Duration = Duration::from_secs(20);
+/// How long to wait for the response to an operation.
+pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(130);
 /// The most lanes in one response.
 pub(super) const MAX_LANES: usize = 10_000;
 
@@ -36,8 +32,6 @@ calls! {
         AppendLog: append_log(id: JobId, text: String, fence: Option<u64>, robot: Option<Label>, queue: Option<Namespace>) -> ();
         KeepWorkerNames: keep_worker_names(queue: Namespace, worker: Label, names: Vec<Name>, is_gone: bool) -> ();
         Register: register(definition: Definition, queue: Option<Namespace>) -> ();
-        Mapping: mapping(queue: Namespace) -> Option<ImportMapping>;
-        RememberMapping: remember_mapping(queue: Namespace, mapping: ImportMapping) -> ();
         Operate: operate(queue: Namespace, ids: Vec<JobId>, action: JobAction) -> Vec<Result<Operated>>;
         Wipe: wipe(queue: Namespace) -> ();
         Retry: retry(id: JobId) -> BulkOutcome;
@@ -56,14 +50,6 @@ calls! {
         Leftovers: leftovers(queue: Namespace, names: Option<Vec<Name>>) -> Vec<String>;
         WorkerNames: worker_names(only: Option<Namespace>) -> BTreeMap<String, Vec<Name>>;
         Schema: schema(queue: Namespace) -> Option<String>;
-        Imports: imports(only: Option<Namespace>, limit: usize) -> Vec<Import>;
-        Import: import(id: String) -> Import;
-        ImportRecord: import_record(id: String) -> Import;
-        CancelImport: cancel_import(id: String) -> BulkOutcome;
-        ImportConflicts: import_conflicts(id: String) -> Vec<Conflict>;
-        HandleImport: handle_import(id: String) -> Import;
-        OpenConflicts: open_conflicts() -> Vec<OpenConflicts>;
-        HasUnnamedRows: has_unnamed_rows(queue: Namespace, name: Name) -> bool;
         NoteJobdefFile: note_jobdef_file(queue: Namespace, name: Name, file: String) -> ();
         Troubles: troubles(only: Option<Namespace>) -> Troubles;
         KeyHolder: key_holder(queue: Namespace, key: Label) -> Option<JobId>;
@@ -100,8 +86,7 @@ calls! {
         Report(report: Report) -> ();
         Spawn(spawn: Box<Spawn>) -> Spawned;
         Changed(queue: Namespace, seen: BTreeMap<String, u64>) -> (String, u64);
-        Add(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, key: (String, String), file: Option<SourceFile>, steps: Option<Restart>) -> AddOutcome;
-        Preview(queue: Namespace, jobs: Vec<JobSpec>, origins: Option<Vec<Option<Exported>>>, file: Option<SourceFile>, steps: Option<Restart>) -> AddPreview;
+        Add(queue: Namespace, jobs: Vec<JobSpec>, key: (String, String)) -> AddOutcome;
         WriteFile(queue: Namespace, file: AttachmentId, step: UploadStep, claim: Option<(JobId, Claimant)>) -> Attachment;
         Chunk(id: JobId, file: AttachmentId, nth: u32) -> ();
         Lanes(filter: LaneFilter) -> Vec<LaneView>;
@@ -139,7 +124,6 @@ impl Call {
                 | Self::Retry { .. }
                 | Self::Configure { .. }
                 | Self::Delete { .. }
-                | Self::CancelImport { .. }
                 | Self::ChangeSchedule { change: ScheduleChange::Trigger | ScheduleChange::Remove, .. }
         )
     }
@@ -185,7 +169,7 @@ impl Call {
             | Self::Life { .. }
             | Self::Attachments { .. }
             | Self::Chunk { .. } => WATCH + Duration::from_secs(5),
-            _ => Duration::from_secs(130),
+            _ => LONGEST_WAIT,
         }
     }
 }
@@ -228,7 +212,8 @@ pub(super) fn frame(value: &impl Wire, chunk: &[u8]) -> Vec<u8> {
     message
 }
 
-pub(super) fn answer<T: Wire>(result: Result<T>) -> Result<Vec<u8>> {
+/// Encodes a response.
+pub fn answer<T: Wire>(result: Result<T>) -> Result<Vec<u8>> {
     Ok(frame(&Ok(result?), &[]))
 }
 
@@ -238,7 +223,7 @@ pub(super) fn unframe<T: Wire>(message: &[u8]) -> Result<(T, &[u8])> {
     Ok((T::decode(value.get())?, &message[values.byte_offset()..]))
 }
 
-wire_by_serde!(Conflict, Import, ImportMapping, ImportTable, OpenConflicts, Schedule, ScheduleStatus);
+wire_by_serde!(Schedule, ScheduleStatus);
 
 wire_structs! {
     Author { actor, reason }
@@ -248,15 +233,8 @@ wire_structs! {
     }
     EmptyDetails { limits, namesakes, suspensions }
     Troubles { gates, stuck, dead }
-    Exported { id, finished_at }
-    SourceFile { name, sha256, rows, table }
-    SheetRow { line, cells, dropped, has_exact_key }
-    Cell { member, text, read, fault }
-    Change { index, key, member, before, after, kept }
-    AddOutcome { items, warnings, import, conflicts, conflicts_in }
+    AddOutcome { items, warnings }
     Added { id, created, state, payload_differs, replaced, skipped }
-    AddPreview { new, replaced, skipped, skip_reasons, changes, conflicts, job_name, warnings }
-    SkippedRow { reason, count, index, key }
     BulkOutcome { changed, refused, refusals }
 }
 

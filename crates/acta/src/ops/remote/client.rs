@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use tokio::time::{Instant, sleep};
 
 use super::api::MAX_REQUEST_BYTES;
-use super::calls::{Call, Request, unframe};
+use super::calls::{Call, LONGEST_WAIT, Request, frame, unframe};
 use crate::Ledger;
 use crate::ops::Author;
 
@@ -81,8 +81,11 @@ impl Remote {
 
     /// Returns the response, and the chunk that follows it.
     pub(super) async fn send<T: Wire>(&self, request: Request) -> Result<(T, Vec<u8>)> {
-        let answer = self.exchange_messages(request).await?;
-        let (result, chunk) = unframe::<Result<T>>(&answer)
+        self.read(&self.exchange_messages(request).await?)
+    }
+
+    fn read<T: Wire>(&self, answer: &[u8]) -> Result<(T, Vec<u8>)> {
+        let (result, chunk) = unframe::<Result<T>>(answer)
             .map_err(|error| Error::misconfigured(self.transport.place(), format!("its {error}")))?;
         Ok((result?, chunk.to_vec()))
     }
@@ -93,11 +96,7 @@ impl Remote {
         let silences = &self.silences[usize::from(matches!(request.call, Call::Heartbeat { .. }))];
         let short = request.call.short_timeout().filter(|_| self.worker.is_some());
         let message: Arc<[u8]> = request.encode().into();
-        if message.len() > MAX_REQUEST_BYTES {
-            let why = format!("is more than the {} MiB that a server takes; split the input", MAX_REQUEST_BYTES >> 20);
-            return Err(Error::invalid("request size", &format!("{} MiB", message.len().div_ceil(1 << 20)), why));
-        }
-        let transfer = PER_BYTE * u32::try_from(message.len()).unwrap_or(u32::MAX);
+        let transfer = transfer_time(&message)?;
         let send = || async {
             let (start, is_short) = (Instant::now(), silences.load(Relaxed) < SHORT_TRIES);
             let limit = short.filter(|_| is_short).unwrap_or(timeout) + transfer;
@@ -145,4 +144,22 @@ impl Remote {
             pause = (pause * 2).min(PAUSES.1);
         }
     }
+}
+
+/// Refuses a message that no server would take.
+fn transfer_time(message: &[u8]) -> Result<Duration> {
+    if message.len() > MAX_REQUEST_BYTES {
+        let why = format!("is more than the {} MiB that a server takes; split the input", MAX_REQUEST_BYTES >> 20);
+        return Err(Error::invalid("request size", &format!("{} MiB", message.len().div_ceil(1 << 20)), why));
+    }
+    Ok(PER_BYTE * u32::try_from(message.len()).unwrap_or(u32::MAX))
+}
+
+/// Sends a call that another crate has declared to the ledger's server.
+pub async fn call<T: Wire>(ledger: &Ledger, call: impl Wire, is_repeatable: bool) -> Result<T> {
+    let remote = ledger.perform().remote.ok_or_else(|| Error::conflict("this ledger is not behind a server"))?;
+    let message: Arc<[u8]> = frame(&(call, Author::clone(ledger.author())), &[]).into();
+    let timeout = LONGEST_WAIT + transfer_time(&message)?;
+    let send = || remote.transport.send(Arc::clone(&message), timeout);
+    Ok(remote.read(&remote.deliver(send, remote.patience, is_repeatable).await?)?.0)
 }

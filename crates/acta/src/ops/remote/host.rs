@@ -10,7 +10,7 @@ use crate::Ledger;
 use crate::access::grants::{Right, Scope};
 use crate::access::rights::Rights;
 use crate::internal::random_hex;
-use crate::ops::{AddRequest, BATCH, CallerOps, Renewal};
+use crate::ops::{AddRequest, Author, BATCH, CallerOps, Renewal};
 
 /// Answers the calls of remote commands.
 #[derive(Debug)]
@@ -34,13 +34,18 @@ impl Host {
         Self { ledger: ledger.clone(), instance: random_hex::<8>().unwrap_or_default() }
     }
 
-    /// Runs a request and returns the encoded response. On an error, send the client its [`refusal`].
-    pub async fn answer(&self, rights: Rights<'_>, Request { call, author, chunk }: Request) -> Result<Vec<u8>> {
+    /// The operations for the sender of a request.
+    pub fn ops<'t>(&self, rights: Rights<'t>, author: Option<Author>) -> Result<CallerOps<'t>> {
         let (user, reason) = author.map_or_default(|author| (author.actor, author.reason));
         // The client can give any user name, so record it with the token's name as a prefix.
         let user = user.map(|user| rights.robot(user)).transpose()?;
         let actor = user.as_ref().map_or(if rights.0.is_some() { rights.name() } else { "" }, Label::as_str);
-        let ops = CallerOps::new(self.ledger.acting_as(actor, reason.as_deref())?, rights);
+        Ok(CallerOps::new(self.ledger.acting_as(actor, reason.as_deref())?, rights))
+    }
+
+    /// Runs a request and returns the encoded response. On an error, send the client its [`refusal`].
+    pub async fn answer(&self, rights: Rights<'_>, Request { call, author, chunk }: Request) -> Result<Vec<u8>> {
+        let ops = self.ops(rights, author)?;
         if call.is_of_worker_loop() {
             self.ledger.note_request();
         }
@@ -126,15 +131,8 @@ impl CallerOps<'_> {
     async fn answer_other(&self, call: Call) -> Result<Vec<u8>> {
         match call {
             Call::Spawn { spawn } => answer(self.spawn(*spawn).await),
-            Call::Add { queue, jobs, origins, key, file, steps } => answer(
-                self.add(
-                    &queue,
-                    AddRequest { key_and_digest: Some(key), origins, steps, file, ..AddRequest::new(jobs) },
-                )
-                .await,
-            ),
-            Call::Preview { queue, jobs, origins, file, steps } => {
-                answer(self.preview(&queue, &AddRequest { origins, steps, file, ..AddRequest::new(jobs) }).await)
+            Call::Add { queue, jobs, key } => {
+                answer(self.add(&queue, AddRequest { key_and_digest: Some(key), ..AddRequest::new(jobs) }).await)
             }
             Call::Operate { queue, ids, action } => {
                 let results = self.operate(queue, ids, action.clone()).await?;

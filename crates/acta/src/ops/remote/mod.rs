@@ -20,9 +20,11 @@ pub(crate) use perform::Performer;
 
 /// The parts that the command line and the server use.
 pub mod api {
-    pub use super::calls::Request;
-    pub use super::client::{Transport, Undelivered, connect};
+    pub use super::calls::{Request, answer};
+    pub use super::client::{Transport, Undelivered, call, connect};
     pub use super::host::{Host, refusal};
+    pub use super::perform::Resending;
+    pub use crate::ops::audit::Author;
 
     /// The route. The number changes only with a message that the previous release would misread.
     pub const PATH: &str = "/remote/1";

@@ -1,6 +1,7 @@
 //! The one place that decides whether an operation runs here or on the ledger's server.
 
 use acta_core::interface::Claimant;
+use acta_core::model::JobSpec;
 use acta_core::{Attachment, AttachmentId, FileName, JobId, Namespace, Result};
 
 use super::Remote;
@@ -8,7 +9,7 @@ use super::calls::{Call, UploadStep};
 use crate::Ledger;
 use crate::access::rights::Rights;
 use crate::internal::random_hex;
-use crate::ops::{AddOutcome, AddPreview, AddRequest, Added, CallerOps};
+use crate::ops::{AddOutcome, AddRequest, Added, CallerOps};
 
 /// See [`Ledger::perform`]. Most of its methods are generated from the table in `calls.rs`.
 #[derive(Clone, Copy)]
@@ -23,30 +24,13 @@ impl Performer<'_> {
         CallerOps::new(self.ledger.clone(), Rights(None))
     }
 
-    /// Adds jobs. A request to a server always gets an idempotency key, so that it can be resent after a lost response.
     pub(crate) async fn add(self, queue: Namespace, request: AddRequest) -> Result<AddOutcome> {
         let Some(remote) = self.remote else { return self.ops().add(&queue, request).await };
-        let AddRequest { jobs, key_and_digest, origins, steps, file, .. } = request;
-        let has_keys = jobs.iter().any(|job| job.key.is_some() || job.dedup.is_some());
-        let is_new = key_and_digest.is_none() && origins.is_none();
-        let key = key_and_digest.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?;
-        let mut outcome: AddOutcome =
-            remote.act(self.ledger, Call::Add { queue, jobs, origins, key, file, steps }).await?;
-        // The key is new, so only an earlier attempt of this same call can have added these jobs.
-        if is_new && outcome.items.iter().any(Added::is_repeat) {
-            for item in &mut outcome.items {
-                item.created |= item.is_repeat() && !item.payload_differs;
-            }
-            let doubt = "an answer was lost, so an item with a unique key may count as added although it existed";
-            outcome.warnings.extend(has_keys.then(|| doubt.into()));
-        }
+        let AddRequest { jobs, key_and_digest, .. } = request;
+        let (key, resending) = Resending::of(key_and_digest, &jobs)?;
+        let mut outcome: AddOutcome = remote.act(self.ledger, Call::Add { queue, jobs, key }).await?;
+        outcome.warnings.extend(resending.count_own(&mut outcome.items));
         Ok(outcome)
-    }
-
-    pub(crate) async fn preview(self, queue: Namespace, request: &AddRequest) -> Result<AddPreview> {
-        let Some(remote) = self.remote else { return self.ops().preview(&queue, request).await };
-        let AddRequest { jobs, origins, steps, file, .. } = request.clone();
-        remote.call(Call::Preview { queue, jobs, origins, file, steps }).await
     }
 
     /// Begins the upload of a claim's result.
@@ -57,5 +41,33 @@ impl Performer<'_> {
             return Box::pin(self.ops().write_file(&queue, &file, step, None, Vec::new())).await;
         };
         remote.call(Call::WriteFile { queue, file, step, claim: Some(claim) }).await
+    }
+}
+
+/// An add that is sent to a server. It always has an idempotency key, so that it can be resent after a lost response.
+#[derive(Debug)]
+pub struct Resending {
+    is_key_new: bool,
+    has_keys: bool,
+}
+
+impl Resending {
+    /// Also returns the idempotency key with its digest: the given ones, or new ones.
+    pub fn of(given: Option<(String, String)>, jobs: &[JobSpec]) -> Result<((String, String), Self)> {
+        let has_keys = jobs.iter().any(|job| job.key.is_some() || job.dedup.is_some());
+        let resending = Self { is_key_new: given.is_none(), has_keys };
+        Ok((given.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?, resending))
+    }
+
+    /// Counts the jobs as added that an earlier attempt of this same call has added. Returns a warning if that is a guess.
+    pub fn count_own(&self, items: &mut [Added]) -> Option<String> {
+        if !self.is_key_new || !items.iter().any(Added::is_repeat) {
+            return None;
+        }
+        for item in items {
+            item.created |= item.is_repeat() && !item.payload_differs;
+        }
+        let doubt = "an answer was lost, so an item with a unique key may count as added although it existed";
+        self.has_keys.then(|| doubt.into())
     }
 }

@@ -8,7 +8,8 @@ fn exchanges() -> Vec<(String, String)> {
     let path = format!("{}/../../tests/releases/3b227ad/remote.jsonl", env!("CARGO_MANIFEST_DIR"));
     let lines: Vec<_> = std::fs::read_to_string(path).unwrap().lines().map(String::from).collect();
     assert!(lines.len() > 100);
-    lines.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()
+    let own = lines.chunks(2).filter(|pair| !acta_import::remote::is_call(pair[0].as_bytes()));
+    own.map(|pair| (pair[0].clone(), pair[1].clone())).collect()
 }
 
 /// Whether `new` contains everything in `old`. It may have further fields.

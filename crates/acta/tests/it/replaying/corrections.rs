@@ -1,8 +1,9 @@
 //! A file corrects the payloads of jobs that have saved steps.
 
-use acta::ops::{AddRequest, Exported, JobSpec, Restart};
+use acta::ops::{JobSpec, Restart};
 use acta::testing::TestLedger;
 use acta::{Context, Job, JobError, Json, State, Worker};
+use acta_import::{Exported, ImportRequest, Importer};
 use serde::{Deserialize, Serialize};
 
 use super::Effects;
@@ -32,8 +33,9 @@ async fn correct(amount: u32, choice: Restart) -> (Vec<String>, Vec<String>) {
     let id = test.ledger().enqueue(&Invoice { amount: 100_000 }).await.unwrap().id;
     assert_eq!(test.finish(&[&worker], &id).await.unwrap().state, Some(State::Failed));
     let row = JobSpec::new(Json::new(format!(r#"{{"amount":{amount}}}"#)).unwrap());
-    let request = AddRequest::new(vec![row]).replacing_failed(vec![Some(Exported::new(id.clone(), None))]);
-    let (queue, request) = (test.ledger().queue(Invoice::QUEUE).unwrap(), request.with_steps(&choice));
+    let request = ImportRequest::new(vec![row]).replacing_failed(vec![Some(Exported::new(id.clone(), None))]);
+    let (queue, request) =
+        (Importer::new(test.ledger(), &Invoice::QUEUE.parse().unwrap()), request.with_steps(&choice));
     let preview = queue.preview(&request).await.unwrap();
     let mut outcome = queue.add(request).await.unwrap();
     assert_eq!((preview.replaced == 1, &preview.warnings), (outcome.items[0].replaced, &outcome.warnings));

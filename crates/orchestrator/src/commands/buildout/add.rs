@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use acta::internal::Schema;
 use acta::internal::text::CountExt;
-use acta::ops::{AddRequest, Added, Change, Conflict, ImportMapping, JobSpec, Restart};
+use acta::ops::{Added, JobSpec, Restart};
 use acta_core::{Error, Family, Label, Namespace, State};
-use acta_ops::import::{self, Format, Imported, Options, Syntax};
+use acta_import::file::{self, Format, Imported, Options, Syntax};
+use acta_import::{Change, Conflict, ImportMapping, ImportRequest, Importer};
 use acta_ops::items::{NewItem, Preview};
 use anyhow::{Context, Result};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -70,7 +71,7 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
         }
         return Ok(Exit::Done);
     }
-    let queue = args.why.on(&settings.open_or_make().await?)?.queue_at(&namespace);
+    let queue = Importer::new(&args.why.on(&settings.open_or_make().await?)?, &namespace);
     warn_of_namesakes(printer, &queue).await?;
     for file in &files {
         imported.jobs[0].attributes.attachments.push(file.upload(&queue).await?.id);
@@ -124,7 +125,7 @@ async fn reading_rules(
     if args.from.is_none() {
         return Ok((None, None));
     }
-    let handle = settings.open_quietly().await?.queue_at(queue);
+    let handle = Importer::new(&settings.open_quietly().await?, queue);
     let mapping = handle.mapping().await?;
     if args.import.remembered && mapping.is_none() {
         let missing = CliError::new(Exit::Usage, format!("{} remembers no import options", queue.path()));
@@ -133,8 +134,13 @@ async fn reading_rules(
     Ok((mapping, handle.schema().await?))
 }
 
-async fn print_outcome(settings: &Settings, printer: &Printer, queue: &Namespace, request: &AddRequest) -> Result<()> {
-    let queue = settings.open_quietly().await?.queue_at(queue);
+async fn print_outcome(
+    settings: &Settings,
+    printer: &Printer,
+    queue: &Namespace,
+    request: &ImportRequest,
+) -> Result<()> {
+    let queue = Importer::new(&settings.open_quietly().await?, queue);
     let outcome = queue.preview(request).await?;
     warn_of_namesakes(printer, &queue).await?;
     printer.complain(&format!("{} new, {} replaced, {} skipped", outcome.new, outcome.replaced, outcome.skipped));
@@ -152,7 +158,7 @@ async fn print_outcome(settings: &Settings, printer: &Printer, queue: &Namespace
 
 fn print_conflicts(printer: &Printer, conflicts: &[Conflict]) {
     for conflict in conflicts {
-        printer.complain(&format!("conflict: {}", import::with_advice(conflict.to_string(), Syntax::Flags)));
+        printer.complain(&format!("conflict: {}", file::with_advice(conflict.to_string(), Syntax::Flags)));
     }
     if !conflicts.is_empty() {
         printer.complain(&format!(
@@ -176,17 +182,13 @@ fn describe_change(Change { index, key, member, before, after, kept, .. }: &Chan
 
 fn print_warnings(printer: &Printer, warnings: Vec<String>) {
     for warning in warnings {
-        printer.complain(&format!("warning: {}", import::with_advice(warning, Syntax::Flags)));
+        printer.complain(&format!("warning: {}", file::with_advice(warning, Syntax::Flags)));
     }
 }
 
 fn print_skip(printer: &Printer, count: usize, index: usize, reason: &str) {
     let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
-    printer.complain(&format!(
-        "skipped item {}{more}: {}",
-        index + 1,
-        import::with_advice(reason.into(), Syntax::Flags)
-    ));
+    printer.complain(&format!("skipped item {}{more}: {}", index + 1, file::with_advice(reason.into(), Syntax::Flags)));
 }
 
 /// Adds the file name and item number to a batch error.
@@ -318,7 +320,7 @@ fn read(
         options.fill_from(mapping.clone());
     }
     let queue = args.queue.the_namespace()?;
-    let imported = import::read(&mut bar.wrap_read(input), &options, queue.family(), settings.now());
+    let imported = file::read(&mut bar.wrap_read(input), &options, queue.family(), settings.now());
     bar.finish_and_clear();
     let mut imported = imported.map_err(|error| {
         let text = error.to_string();

@@ -4,7 +4,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use acta::{Context, Job, JobError, Ledger, Worker};
-use acta_ops::import::{self, Options};
+use acta_import::Importer;
+use acta_import::file::{self, Options};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -47,12 +48,12 @@ pub(super) async fn start(ledger: &Ledger) -> Result<()> {
         let sign = if number % 40 == 2 { "-" } else { "" };
         writeln!(sheet, "EXP-{number},{},{sign}{}.50", customer(number), scatter(number, 400))?;
     }
-    let queue = ledger.acting_as("accounts", None)?.queue(Expense::QUEUE)?;
+    let queue = Importer::new(&ledger.acting_as("accounts", None)?, &Expense::QUEUE.parse()?);
     let schema = json!({ "required": ["amount"], "properties": { "amount": { "type": "number" } } });
     let settings = [("schema".into(), schema), ("jobName".into(), Expense::NAME.into())].into_iter().collect();
     queue.configure(|config| config.patch(&settings)).await?;
     let options = Options { schema: queue.schema().await?, ..Options::default() };
-    let mut imported = import::read(&mut sheet.as_bytes(), &options, queue.namespace().family(), ledger.clock().now())?;
+    let mut imported = file::read(&mut sheet.as_bytes(), &options, queue.namespace().family(), ledger.clock().now())?;
     imported.file_name = Some("expenses.csv".into());
     queue.add(imported.request(false)).await?;
     ledger.prepare(&Closing).key("month-end").enqueue().await?;

@@ -8,6 +8,7 @@ use acta::internal::notifications::{self, Round};
 use acta::outbox::Source;
 use acta::{Ledger, Worker};
 use acta_core::{Definition, Name, Result};
+use acta_import::{Import, Imports};
 use acta_ops::outbox::OutboxStatus;
 use acta_store::health::Health;
 use tokio::time::{Instant, sleep};
@@ -43,7 +44,8 @@ async fn evaluate(
         readable.extend(status.error.is_none().then_some(name.as_str()));
     }
     let follows_imports = recipients.iter().any(|recipient| recipient.subscription.imports);
-    let imports = if follows_imports { ledger.imports().list(None, usize::MAX).await } else { Ok(Vec::new()) };
+    let imports = if follows_imports { Imports::of(&ledger).list(None, usize::MAX).await } else { Ok(Vec::new()) };
+    let imports = imports.map(|imports| imports.iter().filter_map(Import::as_finished).collect::<Vec<_>>());
     // One recipient's error does not hold up the others.
     let mut result = Ok(());
     for (round, recipient) in rounds.into_iter().zip(recipients) {

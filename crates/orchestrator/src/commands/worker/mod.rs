@@ -193,7 +193,7 @@ pub(super) async fn unnamed_rows<'q>(
     jobdefs: &[Jobdef],
 ) -> Option<&'q Namespace> {
     let [jobdef @ Jobdef { name, .. }] = jobdefs else { return None };
-    let queue = ledger.queue_at(namespace);
+    let queue = acta_import::Importer::new(ledger, namespace);
     let has_rows = async {
         queue.note_jobdef_file(name, &jobdef.origin()).await?;
         queue.has_unnamed_rows(name).await

@@ -1,0 +1,214 @@
+//! Adding jobs that come from a file, or that replace failed ones.
+
+use acta::internal::grants::Right;
+use acta::ops::{AddRequest, Added};
+use acta_core::interface::{JobQuery, Restart};
+use acta_core::model::JobSpec;
+use acta_core::value::envelope::is_encrypted;
+use acta_core::{Error, Name, Namespace, Result};
+use serde::Serialize;
+
+use crate::matching::{Comparison, Fate, SheetRow};
+use crate::records::SourceFile;
+use crate::remote::perform;
+use crate::{Conflict, Exported, Import, ImportOps, ImportTable, Importer};
+
+/// How many of a queue's latest jobs show whether it is encrypted.
+const LATEST: usize = 10;
+const IMPORT_ENCRYPTED: &str = "the queue's jobs are encrypted, and this file would be stored as plain text; import it \
+    with `orchestrator jobs import` where the encryption keys are set";
+pub(crate) const CORRECT_ENCRYPTED: &str = "rows cannot correct encrypted jobs; use `orchestrator jobs restart ID \
+    --payload` where the encryption keys are set";
+
+/// Jobs to add, with what is known about their source.
+#[derive(Clone, Debug)]
+pub struct ImportRequest {
+    pub(crate) jobs: Vec<JobSpec>,
+    pub(crate) key_and_digest: Option<(String, String)>,
+    /// Set if failed jobs are replaced.
+    pub(crate) origins: Option<Vec<Option<Exported>>>,
+    /// What becomes of the saved steps of a replaced job whose payload changes.
+    pub(crate) steps: Option<Restart>,
+    pub(crate) file: Option<SourceFile>,
+    is_shared: bool,
+}
+
+impl ImportRequest {
+    pub fn new(jobs: Vec<JobSpec>) -> Self {
+        Self { jobs, key_and_digest: None, origins: None, steps: None, file: None, is_shared: false }
+    }
+
+    /// See [`AddRequest::shared`].
+    pub fn shared(self, is_shared: bool) -> Self {
+        Self { is_shared, ..self }
+    }
+
+    /// Records the request as the [`Import`] of a file with this name and hexadecimal SHA-256. Jobs without a name get
+    /// the one that the queue's workers run, if they run only one.
+    pub fn imported_from(self, name: &str, sha256: &str) -> Self {
+        Self {
+            file: Some(SourceFile { name: name.into(), sha256: sha256.into(), rows: Vec::new(), table: None }),
+            ..self
+        }
+    }
+
+    /// For an imported table: the row of each job, and how they were read.
+    pub fn with_rows(self, rows: Vec<SheetRow>, table: Option<ImportTable>) -> Self {
+        Self { file: self.file.map(|file| SourceFile { rows, table, ..file }), ..self }
+    }
+
+    /// Makes each job that matches a failed job replace that job's payload and restart it. A job that matches any other
+    /// existing job is skipped, and the rest are added.
+    ///
+    /// Jobs match by key, unless `origins` names an existing job at the same index, as a report does. The request takes
+    /// up to 50,000 jobs. It is not atomic, but can be repeated.
+    pub fn replacing_failed(mut self, origins: Vec<Option<Exported>>) -> Self {
+        // A job with an origin is never added, so its dependencies need not exist any more.
+        for (job, _) in self.jobs.iter_mut().zip(&origins).filter(|(_, origin)| origin.is_some()) {
+            (job.attributes.after, job.attributes.always) = (Vec::new(), false);
+        }
+        Self { origins: Some(origins), ..self }
+    }
+
+    /// Says which saved steps to keep where a failed job gets another payload. Without that, such a job is skipped.
+    pub fn with_steps(self, choice: &Restart) -> Self {
+        let mut steps = Restart::default().keeping_steps(choice.keep_steps);
+        steps.from_step.clone_from(&choice.from_step);
+        Self { steps: Some(steps).filter(|steps| *steps != Restart::default()), ..self }
+    }
+
+    /// See [`AddRequest::idempotent`].
+    pub fn idempotent(self, key: &str, digest: &str) -> Self {
+        Self { key_and_digest: Some((key.into(), digest.into())), ..self }
+    }
+
+    /// Whether the library can add it without the rules of imports.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.file.is_none() && self.origins.is_none()
+    }
+
+    pub(crate) fn into_plain(self) -> AddRequest {
+        let request = AddRequest::new(self.jobs).shared(self.is_shared);
+        match self.key_and_digest {
+            Some((key, digest)) => request.idempotent(&key, &digest),
+            None => request,
+        }
+    }
+}
+
+/// The result of an [`ImportRequest`].
+#[derive(Clone, Debug, Serialize, utoipa::ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(as = AddedItems)]
+pub struct AddOutcome {
+    /// One for each job, in order.
+    pub items: Vec<Added>,
+    /// What the sender may not have intended, such as a key or a file that was added again.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// For a file that added or replaced items: its import.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub import: Option<Import>,
+    /// For a file: the rows that were left out although they differ from their jobs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conflicts: Vec<Conflict>,
+    /// The id of the import that has recorded those.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub conflicts_in: Option<Name>,
+}
+
+impl AddOutcome {
+    pub(crate) fn new(items: Vec<Added>, warnings: Vec<String>) -> Self {
+        Self { items, warnings, import: None, conflicts: Vec::new(), conflicts_in: None }
+    }
+}
+
+impl From<acta::ops::AddOutcome> for AddOutcome {
+    fn from(outcome: acta::ops::AddOutcome) -> Self {
+        Self::new(outcome.items, outcome.warnings)
+    }
+}
+
+impl Importer {
+    /// Adds jobs, and creates the queue if needed.
+    pub async fn add(&self, request: ImportRequest) -> Result<AddOutcome> {
+        if request.is_plain() {
+            return (**self).add(request.into_plain()).await.map(Into::into);
+        }
+        // A local add encrypts later, after the other middleware.
+        let request = if self.ledger.is_remote() { self.encrypted(request)? } else { request };
+        perform(&self.ledger).add(self.namespace.clone(), request).await
+    }
+
+    pub(crate) fn encrypted(&self, mut request: ImportRequest) -> Result<ImportRequest> {
+        self.check_comparable(&request)?;
+        self.ledger.encryption().encrypt_jobs(&mut request.jobs).map(|()| request)
+    }
+
+    /// Refuses a correction if this handle encrypts: its rows are compared with the stored jobs, possibly on a server.
+    fn check_comparable(&self, request: &ImportRequest) -> Result<()> {
+        if request.origins.is_some() && self.ledger.encrypts() {
+            return Err(Error::conflict(CORRECT_ENCRYPTED));
+        }
+        Ok(())
+    }
+
+    /// Refuses a file that would bring plain text into a queue whose latest jobs are encrypted.
+    async fn check_stays_encrypted(&self, request: &ImportRequest) -> Result<()> {
+        self.check_comparable(request)?;
+        let is_plain = |job: &JobSpec| !self.ledger.encrypts() && !is_encrypted(&job.payload);
+        let why = match request {
+            ImportRequest { origins: Some(_), .. } => CORRECT_ENCRYPTED,
+            ImportRequest { file: Some(_), jobs, .. } if jobs.iter().any(is_plain) => IMPORT_ENCRYPTED,
+            _ => return Ok(()),
+        };
+        match self.ledger.store().search(JobQuery::new().queue(&self.namespace).limit(LATEST)).await {
+            Ok(latest) if latest.jobs.iter().any(|found| is_encrypted(&found.job.identity.payload)) => {
+                Err(Error::conflict(why))
+            }
+            Err(error) if !error.is_not_found() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds or replaces jobs, and compares the rows that are left out with their jobs.
+    pub(crate) async fn add_file(&self, request: ImportRequest) -> Result<(AddOutcome, Comparison)> {
+        let fates = self.fates(&request).await?;
+        let mut comparison = self.compare(&request, &fates).await?;
+        self.adopt_withdrawn(&mut comparison).await?;
+        let are_all_new = request.origins.is_none() && fates.iter().all(|fate| matches!(fate, Fate::New));
+        let outcome = if are_all_new {
+            self.add_new(request.into_plain()).await?.into()
+        } else {
+            self.carry_out(request, fates).await?
+        };
+        Ok((outcome, comparison))
+    }
+}
+
+impl ImportOps<'_> {
+    /// The queue, if the caller may add these jobs to it.
+    pub(crate) async fn admit(&self, namespace: &Namespace, request: &ImportRequest) -> Result<Importer> {
+        let queue = self.queue(if request.origins.is_some() { Right::Operate } else { Right::Add }, namespace)?;
+        queue.check_stays_encrypted(request).await?;
+        self.rights.check_dependencies(&self.ledger, namespace, &request.jobs).await.map(|()| queue)
+    }
+
+    /// [`Importer::add`] for the caller.
+    pub async fn add(&self, namespace: &Namespace, mut request: ImportRequest) -> Result<AddOutcome> {
+        if request.is_plain() {
+            return self.0.add(namespace, request.into_plain()).await.map(Into::into);
+        }
+        let queue = self.admit(namespace, &request).await?;
+        self.rights.sign(namespace, &mut request.jobs);
+        let plain_text = self.ledger.encryption().plain_text_warning(&request.jobs);
+        let mut outcome = if let Some(file) = &request.file {
+            Box::pin(self.import_file(&queue, queue.new_import(file)?, request)).await?
+        } else {
+            let fates = Box::pin(queue.fates(&request)).await?;
+            Box::pin(queue.carry_out(request, fates)).await?
+        };
+        outcome.warnings.extend(plain_text);
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,375 @@
+//! Correcting failed jobs from the rows of a file.
+
+mod candidates;
+mod changes;
+mod conflicts;
+mod former_keys;
+mod keys;
+mod sameness;
+mod saved_steps;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use acta::internal::MAX_WARNINGS;
+use acta::internal::Schema;
+use acta::internal::text::CountExt;
+use acta::ops::{Added, BATCH, JobView, RestartPlan};
+use acta_core::interface::{Amendment, Restart};
+use acta_core::model::MAX_BYTES_PER_CALL;
+use acta_core::{Error, JobId, Label, Result, State, Timestamp};
+
+use crate::spelling::is_respelling;
+use crate::{AddOutcome, ImportRequest, Importer};
+use candidates::{Candidates, Row, dedup_key};
+use changes::Correction;
+pub use changes::{Cell, Change, SheetRow};
+pub(crate) use changes::{GIVE_DATE_ORDER, GIVE_DECIMAL_MARK, TAKE_AS_WRITTEN};
+pub(crate) use conflicts::Comparison;
+pub use conflicts::{Conflict, Difference};
+pub(crate) use former_keys::{KeyedJob, MovedKey};
+use sameness::Notation;
+pub(crate) use saved_steps::CHOOSE_STEPS;
+
+/// The most rows in one request.
+const MAX_ROWS: usize = 50_000;
+/// The rows whose jobs are in memory at a time, with their payloads.
+const ROWS_PER_READ: usize = 100;
+
+/// The job that a row of a report was exported from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exported {
+    /// The job's id.
+    pub id: JobId,
+    /// When the job finished. If it has run again since, the row is out of date and is skipped.
+    pub finished_at: Option<Timestamp>,
+}
+
+impl Exported {
+    /// The job with this id, as it was when it had finished at `finished_at`.
+    pub fn new(id: JobId, finished_at: Option<Timestamp>) -> Self {
+        Self { id, finished_at }
+    }
+}
+
+/// What an import does with a row.
+pub(crate) enum Fate {
+    New,
+    Replaces(Target),
+    Skipped(Added),
+}
+
+pub(crate) struct Target {
+    id: JobId,
+    fence: u64,
+    failed_at: Option<Timestamp>,
+    /// The job's key, if the row has one.
+    key: Option<Label>,
+    /// The job's new key, if the row corrects the columns that gave it. The old one is given if it was unique.
+    new_key: Option<(Label, Option<MovedKey>)>,
+    pub(crate) correction: Correction,
+    /// What becomes of the saved steps, if they have used a payload that changes.
+    steps: Option<Box<(Restart, RestartPlan)>>,
+}
+
+fn skipped(id: &JobId, state: Option<State>, why: impl Into<String>) -> Added {
+    let mut item = Added::existing(id.clone(), state);
+    item.skipped = Some(why.into());
+    item
+}
+
+/// Why the job is not an open failure.
+fn obstacle(job: &JobView) -> Option<&'static str> {
+    match job.state() {
+        State::Failed => job.handled().map(|_| "is marked as handled"),
+        State::Succeeded => Some("has succeeded"),
+        State::Cancelled => Some("was cancelled"),
+        _ => Some("has not finished"),
+    }
+}
+
+/// Whether a job with the same key counts as a conflict. A cancelled job does not, because it has had no effect.
+fn is_rival(job: &JobView) -> bool {
+    job.state() != State::Cancelled
+}
+
+/// One line for each suspicious change, with the number of jobs that it affects.
+pub(crate) fn warnings(fates: &[Fate]) -> Vec<String> {
+    let (mut counts, mut respelt) = (BTreeMap::<_, u64>::new(), BTreeSet::new());
+    for fate in fates {
+        let Fate::Replaces(target) = fate else { continue };
+        for change in &target.correction.changes {
+            if change.kept {
+                respelt.insert(format!("{:?}", change.member));
+            } else if let Some(warning) = change.warning() {
+                *counts.entry(warning).or_default() += 1;
+            }
+        }
+    }
+    let kept = (!respelt.is_empty()).then(|| {
+        format!(
+            "a cell that is only respelt keeps its value, in {}; if the new spelling is the correction, {TAKE_AS_WRITTEN}",
+            Vec::from_iter(respelt).join(", ")
+        )
+    });
+    let others = counts.into_iter().map(|(warning, count)| format!("{warning} in {}", count.of("item")));
+    let plans =
+        fates.iter().filter_map(|fate| if let Fate::Replaces(target) = fate { target.steps.as_deref() } else { None });
+    RestartPlan::describe_repeats(plans.map(|(_, plan)| plan))
+        .into_iter()
+        .chain(kept)
+        .chain(others)
+        .take(MAX_WARNINGS)
+        .collect()
+}
+
+/// Refuses a row whose payload would have an unreadable cell, or would not fit the schema.
+fn check_values(row: Row<'_>, correction: Option<&Correction>, schema: Option<&Schema>) -> Result<()> {
+    let payload = correction.map_or(&row.job.payload, |correction| &correction.payload);
+    let mut used =
+        row.cells().iter().filter(|cell| correction.is_none_or(|correction| correction.changes(&cell.member)));
+    let fault = used.find_map(|cell| Some(format!("cannot be read: {}", cell.fault.as_ref()?)));
+    let Some(why) = fault.or_else(|| schema?.misfit(payload)) else { return Ok(()) };
+    let error = match (row.sheet, &row.job.key) {
+        (Some(sheet), Some(key)) => Error::invalid("row", key.as_str(), format!("in line {} {why}", sheet.line)),
+        (Some(sheet), None) => Error::invalid("payload", payload.as_str(), format!("in line {} {why}", sheet.line)),
+        (None, _) => Error::invalid("payload", payload.as_str(), why),
+    };
+    Err(error.at(row.index))
+}
+
+impl Candidates {
+    fn fate(&self, row: Row<'_>) -> Fate {
+        match row.origin {
+            Some(origin) => self.fate_by_id(row, origin),
+            None => self.fate_by_key(row),
+        }
+    }
+
+    fn with_key(&self, key: Option<&Label>) -> &[JobView] {
+        key.and_then(|key| self.by_key.get(key)).map_or(&[], Vec::as_slice)
+    }
+
+    /// A row that names a job is never added, because that job may have succeeded and been pruned since.
+    fn fate_by_id(&self, row: Row<'_>, Exported { id, finished_at }: &Exported) -> Fate {
+        let skip = |state, why: &str| Fate::Skipped(skipped(id, state, why));
+        let Some(job) = self.by_id.get(id) else {
+            return skip(None, "the queue has no job with its id; clear the id to add it as new");
+        };
+        let (state, job_state) = (Some(job.state()), &job.job.standing);
+        let key = row.job.key.as_ref().and(job.job.identity.key.as_ref());
+        let is_own = |given: &Label| {
+            key.is_some_and(|key| key == given || (row.sheet.is_some() && is_respelling(key.as_str(), given.as_str())))
+        };
+        let key_after = |payload| self.tables.key_after(&job.job.identity, payload);
+        let is_corrected = |given: &Label| key_after(&row.job.payload).is_ok_and(|key| key.as_ref() == Some(given));
+        if !row.job.key.as_ref().is_none_or(|given| is_own(given) || is_corrected(given)) {
+            let why = "its key is not that of the job with its id; restore the key, or clear the id to match by key";
+            return skip(None, why);
+        } else if let Some(obstacle) = obstacle(job) {
+            return skip(state, &format!("its job {obstacle}"));
+        } else if finished_at.is_some() && *finished_at != job_state.finished_at {
+            return skip(state, "its job has run again since the export; export it again, or clear finishedAt");
+        } else if let Some(obstacle) = self.with_key(key).iter().filter(|other| is_rival(other)).find_map(obstacle) {
+            return skip(state, &format!("another job with its key {obstacle}; clear the key to restart it anyway"));
+        }
+        let correction = match Correction::new(job, row, self.schema.as_ref()) {
+            Ok(correction) => correction,
+            Err(why) => return skip(state, &why),
+        };
+        let (old_key, moved) = (&job.job.identity.key, || MovedKey::of(&job.job.identity));
+        let new_key = match self.tables.key_after(&job.job.identity, &correction.payload) {
+            Ok(new_key) => new_key.filter(|key| Some(key) != old_key.as_ref()).map(|key| (key, moved())),
+            Err(error) => return skip(state, &error.to_string()),
+        };
+        let (fence, failed_at) = (job_state.fence, job_state.finished_at);
+        Fate::Replaces(Target { id: id.clone(), fence, failed_at, key: key.cloned(), new_key, correction, steps: None })
+    }
+
+    fn fate_by_key(&self, row: Row<'_>) -> Fate {
+        let (rivals, cancelled): (Vec<_>, Vec<_>) =
+            self.with_key(row.job.key.as_ref()).iter().partition(|job| is_rival(job));
+        let settled = rivals.iter().find(|job| obstacle(job).is_some());
+        match (settled, &rivals[..], cancelled.first()) {
+            (Some(job), ..) | (None, [job], _) | (None, [], Some(job)) => match obstacle(job) {
+                Some(obstacle) => Fate::Skipped(skipped(job.id(), Some(job.state()), format!("its job {obstacle}"))),
+                None => self.fate_by_id(row, &Exported::new(job.id().clone(), None)),
+            },
+            (None, [], None) => self.fate_by_owner(row),
+            (None, [newest, ..], _) => {
+                let why = "several failed jobs have its key; correct one through a report, which has their ids";
+                Fate::Skipped(skipped(newest.id(), Some(State::Failed), why))
+            }
+        }
+    }
+
+    /// Matches a row by its deduplication key, which may have outlived its job.
+    fn fate_by_owner(&self, row: Row<'_>) -> Fate {
+        match dedup_key(row.job).and_then(|key| self.owners.get(key)) {
+            None => Fate::New,
+            Some(owner) if owner.expires_at.is_none() => self.fate_by_id(row, &Exported::new(owner.id.clone(), None)),
+            Some(owner) => Fate::Skipped(skipped(&owner.id, Some(owner.state), "its job has finished and was pruned")),
+        }
+    }
+}
+
+fn rows_of(ImportRequest { jobs, origins, file, .. }: &ImportRequest) -> impl Iterator<Item = Row<'_>> {
+    jobs.iter().enumerate().map(|(index, job)| Row {
+        index,
+        job,
+        origin: origins.as_ref().and_then(|origins| origins.get(index)?.as_ref()),
+        sheet: file.as_ref().and_then(|file| file.rows.get(index)),
+        notation: Notation::default(),
+    })
+}
+
+impl Importer {
+    /// Decides whether each job of a request is added, replaces a failed job or is skipped.
+    pub(crate) async fn fates(
+        &self,
+        request @ ImportRequest { jobs, origins, file, .. }: &ImportRequest,
+    ) -> Result<Vec<Fate>> {
+        if origins.is_some() && jobs.len() > MAX_ROWS {
+            let why = format!("is more than the {MAX_ROWS} that can replace failed ones at once; split the file");
+            return Err(Error::invalid("number of items", &jobs.len().to_string(), why));
+        }
+        let rows: Vec<_> = rows_of(request).collect();
+        let table = file.as_ref().and_then(|file| file.table.as_ref());
+        let mut known = self.known_keys(&rows, table, origins.is_some()).await?;
+        let mut if_known = |row: &Row<'_>| known.remove(&row.index).map(Fate::Skipped);
+        if origins.is_none() {
+            return Ok(rows.iter().map(|row| if_known(row).unwrap_or(Fate::New)).collect());
+        }
+        for &Row { index, job, origin, .. } in &rows {
+            job.check(self.namespace.family(), None).map_err(|error| error.at(index))?;
+            if origin.is_none() && job.key.is_none() && job.dedup.is_none() {
+                return Err(
+                    Error::invalid("key", "", "is needed to find the failed item; choose a key column").at(index)
+                );
+            }
+        }
+        let (mut fates, mut ids, mut keys) = (Vec::with_capacity(rows.len()), HashSet::new(), HashSet::new());
+        let (_, schema) = self.ledger.policy(&self.namespace).await?;
+        for some in rows.chunks(ROWS_PER_READ) {
+            let candidates = Candidates { schema: schema.clone(), ..self.candidates(some).await? };
+            fates.extend(some.iter().map(|row| if_known(row).unwrap_or_else(|| candidates.fate(*row))));
+        }
+        self.skip_taken_keys(&mut fates).await?;
+        self.choose_steps(&mut fates, request.steps.as_ref()).await?;
+        for (fate, row) in fates.iter_mut().zip(rows) {
+            let mut repeated = |key: &Option<Label>| key.clone().filter(|key| !keys.insert(key.clone()));
+            match fate {
+                Fate::Replaces(Target { id, key, .. }) if repeated(key).is_some() || !ids.insert(id.to_string()) => {
+                    *fate = Fate::Skipped(skipped(id, None, "an earlier row has its key or id"));
+                }
+                Fate::New => {
+                    if let Some(key) = repeated(&row.job.key) {
+                        return Err(Error::invalid("key", key.as_str(), "is in an earlier row too").at(row.index));
+                    }
+                    check_values(row, None, schema.as_ref())?;
+                }
+                Fate::Replaces(target) => check_values(row, Some(&target.correction), schema.as_ref())?,
+                Fate::Skipped(_) => {}
+            }
+        }
+        Ok(fates)
+    }
+
+    /// Skips the rows that would give their jobs the keys of others.
+    async fn skip_taken_keys(&self, fates: &mut [Fate]) -> Result<()> {
+        let moves = fates.iter().filter_map(|fate| match fate {
+            Fate::Replaces(Target { id, new_key: Some((key, Some(_))), correction, .. }) => {
+                Some(KeyedJob { id, key, payload: &correction.payload })
+            }
+            _ => None,
+        });
+        let mut refusals = self.taken_keys(&moves.collect::<Vec<_>>()).await?;
+        for fate in fates {
+            if let Fate::Replaces(Target { id, .. }) = fate
+                && let Some(why) = refusals.remove(id)
+            {
+                *fate = Fate::Skipped(skipped(id, Some(State::Failed), why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Corrects failed jobs and then adds the new ones, so that corrected jobs come first in their lanes.
+    pub(crate) async fn carry_out(&self, request: ImportRequest, fates: Vec<Fate>) -> Result<AddOutcome> {
+        self.ledger.check_dependencies(&request.jobs).await?;
+        let first_sent = match &request.key_and_digest {
+            Some((key, digest)) => self.request_key(key, digest)?.take(&**self.ledger.store()).await?,
+            None => None,
+        };
+        let (mut items, mut new, mut corrections, mut warnings) =
+            (Vec::new(), Vec::new(), Vec::new(), warnings(&fates));
+        let mut existing = HashMap::<String, JobId>::new();
+        for (index, (mut job, fate)) in request.jobs.into_iter().zip(fates).enumerate() {
+            // If a row is not added, replace uses of its `ref` with the id of its existing job.
+            for name in &mut job.attributes.after {
+                *name = existing.get(name.as_str()).unwrap_or(name).clone();
+            }
+            if let (Some(name), Fate::Replaces(Target { id, .. }) | Fate::Skipped(Added { id, .. })) =
+                (&job.attributes.reference, &fate)
+            {
+                existing.insert(name.to_string(), id.clone());
+            }
+            match fate {
+                Fate::New => new.push((index, job)),
+                Fate::Replaces(Target { id, failed_at, .. }) if first_sent.is_some_and(|at| failed_at > Some(at)) => {
+                    let why = "its job has run again since this request was first sent";
+                    items.push((index, skipped(&id, Some(State::Failed), why)));
+                }
+                Fate::Replaces(Target { id, fence, correction, new_key, steps, .. }) => {
+                    let mut restart = steps.map_or_default(|steps| steps.0).at_fence(Some(fence));
+                    restart.payload = Some(correction.payload);
+                    if let Some((_, Some(moved))) = &new_key {
+                        self.remember_move(moved).await?;
+                    }
+                    restart.key = new_key.map(|(key, _)| key);
+                    corrections.push((index, id, restart));
+                }
+                Fate::Skipped(item) => items.push((index, item)),
+            }
+        }
+        let mut rest = &corrections[..];
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let fitting = rest.iter().take(BATCH).take_while(|(_, _, restart)| {
+                bytes += restart.payload.as_ref().map_or(0, |payload| payload.as_str().len());
+                bytes <= MAX_BYTES_PER_CALL
+            });
+            let batch;
+            (batch, rest) = rest.split_at(fitting.count().max(1));
+            let jobs = batch.iter().map(|(_, id, restart)| (id.clone(), Amendment::Restart(restart.clone())));
+            for ((index, id, ..), result) in
+                batch.iter().zip(self.ledger.jobs().amend(&self.namespace, jobs.collect()).await?)
+            {
+                let replaced = |state| {
+                    let mut item = Added::existing(id.clone(), Some(state));
+                    item.replaced = true;
+                    item
+                };
+                let item =
+                    result.map_or_else(|error| skipped(id, None, error.to_string()), |done| replaced(done.state));
+                items.push((*index, item));
+            }
+        }
+        let restarted: Vec<_> =
+            items.iter().filter(|(_, item)| item.replaced).map(|(_, item)| item.id.clone()).collect();
+        warnings.extend(self.ledger.jobs().retry_hint(&restarted).await);
+        if !new.is_empty() {
+            let (indexes, jobs): (Vec<_>, _) = new.into_iter().unzip();
+            let mut rest = ImportRequest::new(jobs);
+            rest.key_and_digest = request.key_and_digest;
+            let added = self.add_new(rest.into_plain()).await;
+            let added = added.map_err(|error| match error {
+                Error::At { index, source } => source.at(indexes[index]),
+                error => error,
+            })?;
+            items.extend(indexes.into_iter().zip(added.items));
+            warnings.extend(added.warnings);
+        }
+        items.sort_by_key(|(index, _)| *index);
+        Ok(AddOutcome::new(items.into_iter().map(|(_, item)| item).collect(), warnings))
+    }
+}
