@@ -50,7 +50,7 @@ test("a month end with a wrong file, two vendors and a corrected key books each 
 
   // The wrong file is cancelled with one row booked, one running and one waiting.
   await choose(page, queue, sheet("february.csv", "Alder;1001;796,65", "Alder;1002;55,55", "Alder;1003;7,00"));
-  await page.locator("#preview .warn", { hasText: /line 14.*taken as the header/i }).waitFor();
+  await page.locator("#preview .warn", { hasText: /lines 1-13: left out, above the table/i }).waitFor();
   assert.equal(await list(page, "Second key column").count(), 0);
   await list(page, "Key column").selectOption("Invoice");
   await button(page, "Add 3 items").click();
@@ -71,7 +71,7 @@ test("a month end with a wrong file, two vendors and a corrected key books each 
   await assertUsable(page);
   assert.deepEqual(await alerts(), []);
   await button(page, "Add 3 items").click();
-  await page.locator("#toasts", { hasText: "1 already existed, 1 with other values" }).waitFor();
+  await page.locator("#toasts", { hasText: "1 already existed; 1 conflict" }).waitFor();
 
   await page.goto("/ui");
   const alert = page.locator("#attention a", { hasText: "Import conflicts" });
@@ -131,7 +131,7 @@ test("a month end with a wrong file, two vendors and a corrected key books each 
   await outcome(page, "0 new, 0 replaced, 5 skipped");
   assert.deepEqual((await rowsOf(page, "Conflicts")).map(([line]) => line), ["line 15"]);
   await button(page, "Record 1 conflict").click();
-  await page.locator("#toasts", { hasText: "5 already existed, 1 with other values" }).waitFor();
+  await page.locator("#toasts", { hasText: /already existed; .*1 conflict/ }).waitFor();
   assert.equal((await alerts()).length, 1);
 
   await page.goto("/ui/jobs?status=cancelled");
@@ -148,20 +148,20 @@ test("a month end with a wrong file, two vendors and a corrected key books each 
   assert.deepEqual([(await queue.list()).length, (await queue.list("status=successful")).length], [7, 5]);
 });
 
-test("after a refusal, the header row, date format and decimal mark are chosen from lists, and Edit goes by them", async (t) => {
+test("the header row, date format and decimal mark are asked for, and Edit goes by the answers", async (t) => {
   const { server, page } = await open(t);
   const queue = new Queue(server, "transactions/invoices");
-  const refusal = (hasText, hasNotText) => page.locator("#preview .bad", { hasText, hasNotText }).waitFor();
   await server.api("PUT", queue.path, { schema: { properties: SCHEMA.properties } });
   const block = "Account;Holder;Currency;Balance\n0012345;Alder;EUR;5\n\n";
   await choose(page, queue, csv(`${block}Invoice;Due;Amount\nA-1;03/04/2031;1.200\nA-2;05/06/2031;3.400\n`));
-  await refusal("“Header row” 4");
+  await button(page, "The header is line 4").waitFor();
   assert.ok(await button(page, "Add items").isDisabled());
   await assertUsable(page);
-  await list(page, "Header row").selectOption({ label: "4: Invoice, Due, Amount" });
-  await refusal("“Date format”", "“Header row”");
-  await list(page, "Date format").selectOption({ label: "dmy: 31.03.2031" });
-  await refusal("“Decimal mark”", "“Date format”");
+  await button(page, "The header is line 4").click();
+  await button(page, "A comma, as in 1.250,40").waitFor();
+  await button(page, "The day").click();
+  await button(page, "The day").waitFor({ state: "detached" });
+  await page.getByText("Import options").click();
   await list(page, "Decimal mark").selectOption({ label: "comma: 1.250,40" });
   await list(page, "Key column").selectOption("Invoice");
   await button(page, "Add 2 items").click();

@@ -55,15 +55,14 @@ test("a month end with two remote robots and LibreOffice books every invoice onc
   writeFileSync(file, sheet().replace(",0158,", ",158,"));
   await choose(page, queue, file);
   await list(page, "Key column").selectOption("Invoice");
-  await page.locator("#preview .bad", { hasText: /line 102.*“Leave out totals”/is }).waitFor();
-  await page.getByLabel("Leave out totals").check();
-  await page.locator("#preview .bad", { hasText: /line 123.*Account.*pattern.*"158"/is, hasNotText: "Leave out totals" }).waitFor();
+  await page.locator("#preview .bad", { hasText: /line 123.*Account.*pattern.*"158"/is }).waitFor();
   assert.ok(await button(page, "Add items").isDisabled());
   assert.deepEqual(await queue.list(), []);
   writeFileSync(file, sheet());
   await page.setInputFiles("[type=file]", file);
   await page.getByText("line 102: left out as a total").waitFor();
   assert.equal(await page.locator("#upload").getByLabel("Job name").inputValue(), "");
+  await page.getByText("A worker is running, and will start these items at once.").waitFor();
   await button(page, "Add 200 items").click();
 
   await page.locator("#imports").getByRole("link", { name: "invoices.csv" }).click();
@@ -157,4 +156,59 @@ test("a repeated file gets a warning, and cancelling its import spares claimed r
   await page.getByRole("link", { name: "All items" }).click();
   await page.waitForURL(/import=/);
   assert.equal(await page.locator("tbody tr").count(), 3);
+});
+
+test("a second upload without a key asks about its old rows, and a key that is chosen later finds them", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "transactions/invoices");
+  const rows = (count) => ["Invoice,Vendor,Amount", ...times(count, (n) => `INV-${n},Alder,${n + 1}.50`)].join("\n");
+  await server.api("PUT", queue.path, {});
+  await choose(page, queue, csv(rows(25)));
+  await page.getByText("Choose the key column above, or “No key”.").waitFor();
+  assert.ok(await button(page, "Add 25 items").isDisabled());
+  assert.equal(await page.locator("#starts").count(), 0);
+  await list(page, "Key column").selectOption({ label: "No key" });
+  await page.locator("#upload .primary:enabled").click();
+  await page.locator("#toasts", { hasText: "Added 25 items" }).waitFor();
+
+  await choose(page, queue, csv(rows(26)));
+  await list(page, "Key column").selectOption({ label: "No key" });
+  const question = page.getByRole("group", { name: /^lines 2-26: each has the same values/ });
+  assert.match(await question.innerText(), /2\s+INV-0 \| Alder \| 1\.50/);
+  assert.ok(await button(page, "Add items").isDisabled());
+  await assertAccessible(page);
+  await assertFitsPhone(page);
+  await button(question, "Add them again").click();
+  await button(page, "Add 26 items").waitFor();
+  await button(page, "Undo").click();
+  await button(question, "Leave them out").click();
+  await button(page, "Add 1 item").click();
+  await page.locator("#toasts", { hasText: "Added 1 item" }).waitFor();
+
+  await choose(page, queue, csv(rows(27)));
+  await list(page, "Key column").selectOption("Invoice");
+  await page.locator("#outcome", { hasText: "1 new, 0 replaced, 26 skipped" }).waitFor();
+  assert.deepEqual((await rowsOf(page, "Preview")).map(([key]) => key), ["INV-26"]);
+  await button(page, "Add 1 item").click();
+  await page.locator("#toasts", { hasText: "skipped 26, because it was added earlier without a key" }).waitFor();
+  assert.equal((await queue.list()).length, 27);
+});
+
+test("a workbook's sheet is chosen, and a correction file is cancelled", async (t) => {
+  const { server, page } = await open(t);
+  const queue = new Queue(server, "transactions/invoices");
+  await queue.upload("march.csv", "key,amount\nA,1");
+  await queue.settle(await queue.claim(), { kind: "business", message: "no" });
+  await choose(page, queue, join(import.meta.dirname, "../inputs/two-sheets.xlsx"));
+  await button(page, "April").click();
+  await page.locator("#preview td", { hasText: "20" }).waitFor();
+  await page.getByText("Import options").click();
+  await list(page, "Sheet").selectOption("March");
+  await page.getByLabel("Replace failed items").check();
+  await button(page, "Replace 1 item").click();
+  await page.locator("#imports").getByRole("link", { name: "two-sheets.xlsx" }).click();
+  await button(page, "Cancel import").click();
+  await button(page.getByRole("dialog"), "Cancel import").click();
+  await page.locator("#state", { hasText: "cancelled" }).waitFor();
+  assert.deepEqual((await queue.list()).map(({ state, payload }) => [state, payload.amount]), [["cancelled", "10"]]);
 });

@@ -19,9 +19,9 @@ test("create a queue, upload a CSV, drain it and export the report", async (t) =
 
   await button(page, "Upload file").click();
   await page.setInputFiles("[type=file]", csv("Ref;Vendor;runAt\n007;north;01/02/2020\n008;unknown;\n009;east;\n"));
-  assert.match(await page.innerText("#preview .bad"), /line 2.*“Date format” dmy.*“Keep as payload” leaves/i);
+  await button(page, "The day").click();
+  assert.match(await page.innerText("#preview .bad"), /line 2.*“Time zone”.*“Keep as payload” leaves/i);
   assert.ok(await button(page, "Add items").isDisabled());
-  await list(page, "Date format").selectOption("dmy");
   await page.getByLabel("Time zone").fill("UTC");
   await list(page, "Key column").selectOption("Ref");
   await page.locator("#preview th.field", { hasText: "dedupKey" }).waitFor();

@@ -1,4 +1,5 @@
-"""A sheet is imported, saved again, cancelled and corrected in random order, by a clerk who follows each hint.
+"""A sheet is imported, saved again, cancelled and corrected in random order, by a clerk who follows each hint,
+or by one who keeps every default and answers only what is asked.
 
 A worker runs meanwhile. It holds each row until a step ends the attempt, so a seed always gives the same sequence.
 Every invoice must be booked once with the values that the clerk last gave, or be named as a conflict.
@@ -147,7 +148,7 @@ class Clerk:
         amount = Number(str(row.amount)) if isinstance(job["payload"]["Amount"], Number) else str(row.amount)
         payload = {"Invoice": row.cells[0], "Vendor": row.cells[1], "Amount": amount, "Due": row.due.isoformat()}
         action = "edit" if job["status"] == "pending" else "restart"
-        print(" ", action, job["key"], state_of(job), payload)
+        print(" ", action, job.get("key"), state_of(job), payload)
         self.ledger.run("jobs", action, job["id"], "--payload", to_json(payload))
         self.accepted[job["id"]] = row.values
         self.withdrawn.discard(job["id"])
@@ -257,7 +258,7 @@ class Clerk:
             print("  the robot starts", job["key"], job["id"])
             assert job["id"] not in self.withdrawn, f"an attempt has started with a cancelled file's {values}"
             assert values == self.accepted[job["id"]]
-            assert int(job["key"].split("|")[0]) == values.number
+            assert not job["key"] or int(job["key"].split("|")[0]) == values.number
 
     def end_attempt(self, exit_code):
         values = Values.of(self.robot.held["payload"])
@@ -312,6 +313,78 @@ class Clerk:
         assert sorted(self.booked) == sorted(row.values.invoice for row in self.sheet)
 
 
+class TrustingClerk(Clerk):
+    """Gives no option until a question offers it. Its sheets have a title and a total, as exports do."""
+
+    def __init__(self, ledger, robot, seed, has_key):
+        super().__init__(ledger, robot, seed)
+        self.key_options = ["--map=key=Invoice"] if has_key else []
+        self.answers = [f"{flag} {value}" for flag, value in self.stated.items()]
+        self.answers += ["--skip repeats", "--skip totals", "--map key=Invoice"]
+
+    def write(self, rows):
+        total = Row(["", "Total", f"{sum(row.amount for row in rows):.2f}", ""], Decimal(0), DAYS[0])
+        if self.is_german:
+            total = replace(total, cells=[cell.replace(".", ",") for cell in total.cells])
+        path = super().write([*rows, total])
+        path.write_text("Open invoices\n\n" + path.read_text())
+        return path
+
+    def send(self, rows, *options):
+        before = self.ledger.jobs()
+        done = self.try_command("jobs", "import", QUEUE, self.write(rows), *options)
+        print(" ", *options, [row.cells for row in rows], done.stderr, sep="\n")
+        if questions := done.stderr.split("question: ")[1:]:
+            assert done.returncode == 2 and {job["id"] for job in self.ledger.jobs()} == {job["id"] for job in before}
+            answers = [next(answer for answer in self.answers if f"\n  {answer} " in text) for text in questions]
+            return self.send(rows, *options, *" ".join(answers).split())
+        assert done.returncode == 0, done.stderr
+        for job in self.ledger.jobs()[len(before) :]:
+            self.accepted[job["id"]] = Values.of(job["payload"])
+            assert self.accepted[job["id"]] in [row.values for row in rows]
+        self.watch_robot()
+        return self.ledger.jobs()[len(before) :]
+
+    def send_sheet(self):
+        # After the first time, the clerk relies on being asked for the key.
+        self.send(self.sheet, *self.key_options)
+        self.key_options = []
+
+    def choose_key(self):
+        self.key_options = ["--map=key=Invoice"]
+        self.send_sheet()
+
+    def send_wrong_sheet(self):
+        """Sends other values, and cancels the import before any of them is booked."""
+        if added := self.send([self.typed(*row.cells[:2]) for row in self.sheet], *self.key_options):
+            self.cancel_import(added[0]["import"])
+            if self.robot.held and self.robot.held["id"] in self.withdrawn:
+                self.end_attempt(SYSTEM_EXCEPTION)
+
+    def correct(self):
+        """Corrects a failed job, and later the sheet."""
+        if failed := [job for job in self.open_jobs() if state_of(job) == "failed"]:
+            job = self.random.choice(failed)
+            nth = [row.values.invoice for row in self.sheet].index(self.accepted[job["id"]].invoice)
+            mended = self.typed(*self.sheet[nth].cells[:2])
+            self.correct_job(job, mended)
+            self.random.choice([self.send_sheet, self.work])()
+            self.sheet[nth] = mended
+
+    def open_jobs(self):
+        return [job for job in self.ledger.jobs() if job["id"] not in self.withdrawn]
+
+    def live_through_a_month_end(self, *further):
+        steps = [self.add_row, self.save_again, self.restore_zeros, self.send_wrong_sheet, self.restart_by_filter]
+        steps += [self.send_sheet, self.correct, self.work] * 2 + [getattr(self, name) for name in further]
+        for step in [*self.random.choices(steps, k=24), self.send_sheet, self.book_the_rest]:
+            print(step.__name__, [row.cells for row in self.sheet])
+            step()
+        self.restart_all("failed")
+        self.book_the_rest()
+        assert self.booked == {row.values.invoice: row.values for row in self.sheet}
+
+
 @pytest.fixture
 def robot(ledger):
     with closing(Robot(ledger)) as robot:
@@ -321,6 +394,13 @@ def robot(ledger):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_each_invoice_is_booked_once_with_its_values(ledger, robot, seed):
     Clerk(ledger, robot, seed).live_through_a_month_end()
+
+
+@pytest.mark.parametrize("seed", SEEDS[: (len(SEEDS) + 1) // 2])
+@pytest.mark.parametrize("key", ["at once", "later", "never"])
+def test_each_invoice_is_booked_once_with_the_defaults(ledger, robot, seed, key):
+    clerk = TrustingClerk(ledger, robot, seed, has_key=key == "at once")
+    clerk.live_through_a_month_end(*["choose_key"] * (key == "later"))
 
 
 def test_each_invoice_is_booked_once_after_every_kind_of_mistake(ledger, robot):

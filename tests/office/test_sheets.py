@@ -1,6 +1,5 @@
 """However a sample sheet is saved, it gives the same items, or a message that names the cause."""
 
-import re
 from datetime import date
 from decimal import Decimal
 
@@ -14,7 +13,7 @@ from .ledger import Number, records
 INPUTS = REPOSITORY / "tests/inputs"
 # The lines of each sheet's totals, and the amounts of its items.
 TOTALS = {
-    "subtotals-by-customer.csv": ("lines 4, 7, 8:", [100, 50, 70, 20]),
+    "subtotals-by-customer.csv": ("lines 4, 7-8:", [100, 50, 70, 20]),
     "total-with-count.csv": ("line 5:", [100, 50, 70]),
     "unlabelled-sum.xlsx": ("line 5:", [100, 50, 70]),
 }
@@ -41,16 +40,13 @@ def rewrite(request, ledger):
 
 def check_totals(ledger, file, lines, amounts):
     ledger.set_schema({"Amount": {"type": "number"}})
-    preview = ledger.add(file, "--dry-run", "--json")
-    assert re.search(f"{lines} looks? like .* --skip-totals", preview.stderr), preview.stderr
-    assert len(records(preview)) == len(amounts) + len(lines.split(","))
-    assert f"{lines} left out" in ledger.add(file, "--skip-totals").stderr
+    assert f"{lines} left out as a total" in ledger.add(file).stderr
     items = [(payload["Invoice"], Decimal(payload["Amount"].text)) for payload in ledger.payloads()]
     assert items == [(f"A-{nth}", amount) for nth, amount in enumerate(amounts, 1)]
 
 
 @pytest.mark.parametrize("name", ["subtotals-by-customer.csv", "total-with-count.csv"])
-def test_totals_are_named_and_left_out_only_on_request(ledger, rewrite, name):
+def test_totals_are_left_out_and_named(ledger, rewrite, name):
     check_totals(ledger, rewrite(name), *TOTALS[name])
     assert ledger.payloads()[0]["Customer"] == "Älder Works"
 
@@ -68,20 +64,21 @@ def test_totals_are_found_after_libreoffice_has_saved_them(ledger, calc, name, e
 def test_a_customer_called_total_is_never_left_out(ledger):
     # Its amount even equals the sum of those above.
     text = "Customer,Invoice,Amount\nAlder Works,A-1,100\nBirch Mill,A-2,50\nTotal,A-3,150\nTotal Fuels,A-4,20\n"
-    ledger.add(ledger.write("invoices.csv", text), "--skip-totals")
+    assert "question: line 4:" in ledger.add(ledger.write("invoices.csv", text), "--skip-totals", status=2).stderr
+    ledger.add("invoices.csv", "--take=odd")
     assert [payload["Invoice"] for payload in ledger.payloads()] == ["A-1", "A-2", "A-3", "A-4"]
 
 
 def test_a_customer_called_total_with_an_empty_cell_is_not_left_out(ledger):
     text = "Customer,Order,Invoice,Amount\nAlder Works,P-1,1001,100\nBirch Mill,P-2,1002,50\nTotal Fuels,,1003,77\n"
-    ledger.add(ledger.write("invoices.csv", text), "--skip-totals")
+    ledger.add(ledger.write("invoices.csv", text), "--skip-totals", "--map=key=Invoice")
     assert [payload["Invoice"] for payload in ledger.payloads()] == ["1001", "1002", "1003"]
 
 
 def test_subtotals_are_found_if_their_empty_cell_is_the_last(ledger):
     rows = ["Alder,100,A-1", "Alder Total,100,", "Birch,50,A-2", "Birch,5,A-3", "Birch Total,55,", "Grand Total,155,"]
     file = ledger.write("invoices.csv", "\n".join(["Customer,Amount,Invoice", *rows]))
-    check_totals(ledger, file, "lines 3, 6, 7:", [100, 50, 5])
+    check_totals(ledger, file, "lines 3, 6-7:", [100, 50, 5])
 
 
 def test_a_sum_is_found_in_the_first_column(ledger):
@@ -97,21 +94,21 @@ def test_a_heading_that_nearly_matches_the_schema_gets_a_warning(ledger, heading
 
 @pytest.mark.parametrize("extension", ["csv", "xlsx"])
 @pytest.mark.parametrize("name", SHIFTED)
-def test_a_shifted_row_gets_a_warning_after_libreoffice_has_dropped_its_extra_cell(ledger, calc, name, extension):
+def test_a_shifted_row_is_a_question_after_libreoffice_has_dropped_its_extra_cell(ledger, calc, name, extension):
     saved = calc.resave(INPUTS / name, ledger.folder / f"saved.{extension}")
-    assert "warning: line 3:" in ledger.add(saved, "--dry-run").stderr
+    assert "question: line 3:" in ledger.add(saved, status=2).stderr
 
 
 @pytest.mark.parametrize("name", SHIFTED)
-def test_a_shifted_row_is_refused(ledger, rewrite, name):
+def test_a_shifted_row_is_a_question(ledger, rewrite, name):
     error = ledger.add(rewrite(name), status=2).stderr
-    assert "line 3: has 5 cells, but the header has 4" in error
+    assert "question: line 3: is unlike the rows around it" in error
     assert ledger.jobs() == []
 
 
-def test_a_column_of_people_called_name_gets_a_warning(ledger, rewrite):
+def test_a_column_of_people_called_name_is_a_question(ledger, rewrite):
     file = rewrite("name-of-person.csv")
-    assert "--keep name" in ledger.add(file, "--dry-run").stderr
+    assert "--keep name" in ledger.add(file, status=2).stderr
     assert "warning" not in ledger.add(file, "--keep", "name").stderr
     assert [payload["name"] for payload in ledger.payloads()] == ["Miller", "Okoro", "Tanaka"]
 
@@ -123,11 +120,11 @@ def test_a_column_of_people_called_name_gets_a_warning(ledger, rewrite):
         ({"type": "number"}, "1.200", ["--decimal-mark", "comma"], Number("1200")),
     ],
 )
-def test_an_ambiguous_cell_is_refused_with_the_option_that_settles_it(ledger, schema, cell, option, value):
+def test_an_ambiguous_cell_is_a_question_that_offers_its_option(ledger, schema, cell, option, value):
     ledger.set_schema({"entry": schema})
     file = ledger.write("invoices.csv", f"key;entry\nA-1;{cell}\n")
     error = ledger.add(file, status=2).stderr
-    assert all(part in error for part in ("line 2", "entry", cell, option[0])), error
+    assert all(part in error for part in ("question: line 2", cell, " ".join(option))), error
     ledger.add(file, *option)
     assert ledger.payloads() == [{"entry": value}]
 
@@ -135,7 +132,7 @@ def test_an_ambiguous_cell_is_refused_with_the_option_that_settles_it(ledger, sc
 @pytest.mark.parametrize("name", ["rows.xlsx", "padded-masks.xlsx", "filtered-rows.xlsx", "unlabelled-sum.xlsx"])
 def test_an_xls_workbook_reads_like_its_xlsx(ledger, calc, name):
     files = [calc.resave(INPUTS / name, ledger.folder / f"saved.{extension}") for extension in ("xlsx", "xls")]
-    new, old = (ledger.add(file, "--dry-run", "--json") for file in files)
+    new, old = (ledger.add(file, "--dry-run", "--json", "--skip=hidden") for file in files)
     assert records(new)
     assert (old.stdout, old.stderr) == (new.stdout, new.stderr)
 

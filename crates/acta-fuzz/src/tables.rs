@@ -16,7 +16,8 @@ impl Read for Trickle<'_> {
 
 pub(crate) fn read(mut input: impl Read, options: &Options) -> Result<Imported, String> {
     let now = Timestamp::from_millis(1_791_018_720_000);
-    file::read(&mut input, options, Family::Plain, now).map_err(|error| error.to_string())
+    let imported = file::read(&mut input, options, Family::Plain, now);
+    imported.and_then(|mut imported| imported.check_answered().map(|()| imported)).map_err(|error| error.to_string())
 }
 
 fn options(choice: u8) -> Options {

@@ -82,6 +82,10 @@ impl ImportRequest {
         Self { key_and_digest: Some((key.into(), digest.into())), ..self }
     }
 
+    pub fn jobs(&self) -> &[JobSpec] {
+        &self.jobs
+    }
+
     /// Whether the library can add it without the rules of imports.
     pub(crate) fn is_plain(&self) -> bool {
         self.file.is_none() && self.origins.is_none()
@@ -172,9 +176,13 @@ impl Importer {
     }
 
     /// Adds or replaces jobs, and compares the rows that are left out with their jobs.
-    pub(crate) async fn add_file(&self, request: ImportRequest) -> Result<(AddOutcome, Comparison)> {
+    pub(crate) async fn add_file(&self, import: &Import, request: ImportRequest) -> Result<(AddOutcome, Comparison)> {
         let fates = self.fates(&request).await?;
         let mut comparison = self.compare(&request, &fates).await?;
+        let is_added =
+            |(index, _): &(usize, &JobSpec)| matches!(fates[*index], Fate::New) && !comparison.compared.contains(index);
+        let added: Vec<_> = request.jobs.iter().enumerate().filter(is_added).map(|(_, job)| job).collect();
+        self.keep_prints(import, &request, &added).await?;
         self.adopt_withdrawn(&mut comparison).await?;
         let are_all_new = request.origins.is_none() && fates.iter().all(|fate| matches!(fate, Fate::New));
         let outcome = if are_all_new {

@@ -1,9 +1,12 @@
 //! Giving a job a new payload. If the job is an imported row, its key follows the columns that gave it.
 
+use std::collections::HashMap;
+
 use acta::Ledger;
 use acta_core::interface::{Amendment, Operated};
 use acta_core::value::envelope::is_encrypted;
-use acta_core::{Error, JobId, Result};
+use acta_core::{Error, Identity, JobId, Json, Result};
+use acta_store::health::Recurring;
 
 use crate::Importer;
 use crate::matching::{KeyedJob, MovedKey};
@@ -32,6 +35,11 @@ pub(crate) async fn with_key(ledger: &Ledger, id: &JobId, amendment: Amendment) 
     })
 }
 
+/// Whether a job's new key must be free, as it must unless the job's file has let keys repeat.
+pub(crate) fn needs_free_key(job: &Identity) -> bool {
+    job.dedup_key.is_some() || job.key.is_none()
+}
+
 impl Importer {
     /// Applies an amendment that has a payload.
     pub(crate) async fn correct(&self, id: &JobId, given: Amendment) -> Result<Result<Operated>> {
@@ -40,15 +48,36 @@ impl Importer {
             Err(error) if error.is_invalid() => return Ok(Err(error)),
             amendment => amendment?,
         };
-        if let Some((key, payload)) = amendment.key().zip(amendment.payload())
-            && let Some(job) = jobs.by_ids(&[id], true).await?.remove(id).filter(|job| job.namespace == self.namespace)
-            && let Some(moved) = MovedKey::of(&job.job.identity)
+        let job = jobs.by_ids(&[id], true).await?.remove(id).filter(|job| job.namespace == self.namespace);
+        let Some((job, payload)) = job.zip(amendment.payload().cloned()) else {
+            return jobs.amend_one(&self.namespace, id, amendment).await;
+        };
+        if let Some(key) = amendment.key().filter(|_| needs_free_key(&job.job.identity))
+            && let Some(why) = self.taken_keys(&[KeyedJob { id, key, payload: &payload }]).await?.remove(id)
         {
-            if let Some(why) = self.taken_keys(&[KeyedJob { id, key, payload }]).await?.remove(id) {
-                return Ok(Err(Error::conflict(format!("the job was not corrected: {why}"))));
-            }
+            return Ok(Err(Error::conflict(format!("the job was not corrected: {why}"))));
+        }
+        self.prepare_correction(&job.job.identity, &payload, amendment.key().is_some()).await?;
+        let result = jobs.amend_one(&self.namespace, id, amendment).await?;
+        self.finish_corrections(result.iter().map(|_| (id, &payload)).collect()).await;
+        Ok(result)
+    }
+
+    /// Records what later files need to know of a correction. That comes first, so that a crash cannot lose it.
+    pub(crate) async fn prepare_correction(&self, job: &Identity, payload: &Json, moves_key: bool) -> Result<()> {
+        if let Some(moved) = MovedKey::of(job).filter(|_| moves_key) {
             self.remember_move(&moved).await?;
         }
-        jobs.amend_one(&self.namespace, id, amendment).await
+        if job.payload == *payload { Ok(()) } else { self.keep_corrected_print(job, payload).await }
+    }
+
+    /// Ends the conflicts that these new payloads resolve. The jobs have them by now, so a failure is only logged.
+    pub(crate) async fn finish_corrections(&self, payloads: HashMap<&JobId, &Json>) {
+        static UNRESOLVED: Recurring = Recurring::new("a conflict stays open, although its job was corrected");
+        if !payloads.is_empty()
+            && let Err(error) = self.resolve_conflicts(&payloads).await
+        {
+            UNRESOLVED.warn(&error);
+        }
     }
 }

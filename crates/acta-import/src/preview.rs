@@ -1,10 +1,10 @@
 //! What adding jobs would do.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use acta::internal::Schema;
 use acta::internal::{MAX_WARNINGS, keyless_warning};
-use acta::ops::{BATCH, JobView};
+use acta::ops::{BATCH, JobView, SummaryOptions, WorkerStatus};
 use acta_core::model::{JobSpec, MAX_ENQUEUED};
 use acta_core::rules::debounce::is_replaced_by;
 use acta_core::{Label, Name, Namespace, Result};
@@ -15,6 +15,8 @@ use crate::records::{SourceFile, repeated_key};
 use crate::remote::perform;
 use crate::{Change, Conflict, ImportOps, ImportRequest, Importer};
 
+/// How many of the new and the corrected jobs a preview shows.
+pub const SHOWN: usize = 20;
 const LISTED_REASONS: usize = 20;
 /// How many non-unique keys are checked for repeats.
 const SAMPLED_KEYS: usize = 100;
@@ -40,6 +42,11 @@ pub struct AddPreview {
     /// The name that a file's items without one would get.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job_name: Option<Name>,
+    /// For a file: whether a live worker would start its items at once.
+    pub starts_at_once: bool,
+    /// The indexes of the first jobs that it would add or correct.
+    #[serde(skip)]
+    pub shown: Vec<usize>,
     /// Where it would add a job that may already exist, or change a payload in a way that may be an accident.
     #[serde(skip)]
     pub warnings: Vec<String>,
@@ -77,6 +84,17 @@ impl Importer {
         perform(&self.ledger).preview(self.namespace.clone(), encrypted.as_ref().unwrap_or(request)).await
     }
 
+    /// Whether a live worker claims jobs with one of these names now.
+    async fn has_worker_for(&self, names: &HashSet<Option<&Name>>, exists: bool) -> Result<bool> {
+        let runs = |own: &[Name]| names.contains(&None) || own.iter().any(|name| names.contains(&Some(name)));
+        if !exists {
+            return Ok(self.names_of_workers().await.map(|own| !own.is_empty() && runs(&own))?);
+        }
+        let takes =
+            |worker: &WorkerStatus| !worker.lost && !names.is_empty() && worker.names.as_deref().is_none_or(runs);
+        Ok(self.workers().await?.iter().any(takes) && !self.summary(SummaryOptions::default()).await?.paused)
+    }
+
     async fn repeated_keys_warning(&self, jobs: &[&JobSpec]) -> Result<Option<String>> {
         let keys: Vec<_> = jobs.iter().filter_map(|job| Some((job.key.clone()?, None))).take(SAMPLED_KEYS).collect();
         let checked = keys.len();
@@ -95,6 +113,11 @@ impl ImportOps<'_> {
         let queue = self.admit(namespace, request).await?;
         let (config, exists) = (queue.config().await?, queue.exists().await?);
         let (mut preview, mut unique, mut others) = (AddPreview::default(), Vec::new(), Vec::new());
+        let mut is_skipped = vec![false; request.jobs.len()];
+        let mut skip = |preview: &mut AddPreview, index: usize, reason: &str| {
+            is_skipped[index] = true;
+            preview.skip(index, &request.jobs[index], reason);
+        };
         self.ledger.check_dependencies(&request.jobs).await?;
         let fates = queue.fates(request).await?;
         preview.warnings = matching::warnings(&fates);
@@ -116,7 +139,7 @@ impl ImportOps<'_> {
                     preview.replaced += 1;
                     preview.changes.extend(target.correction.changes);
                 }
-                (Fate::Skipped(item), _) => preview.skip(index, job, &item.skipped.unwrap_or_default()),
+                (Fate::Skipped(item), _) => skip(&mut preview, index, &item.skipped.unwrap_or_default()),
                 (Fate::New, Some(dedup)) => unique.push((index, dedup.key.clone())),
                 (Fate::New, None) => others.push(job),
             }
@@ -142,9 +165,9 @@ impl ImportOps<'_> {
                     let holder = owner.and_then(|owner| holders.get(&owner.id));
                     preview.replaced += usize::from(first < *index || holder.is_some_and(is_replaced));
                 } else if owner.is_some_and(|owner| owner.expires_at.is_none_or(|end| end > now)) {
-                    preview.skip(*index, &request.jobs[*index], "its key is taken");
+                    skip(&mut preview, *index, "its key is taken");
                 } else if first < *index {
-                    preview.skip(*index, &request.jobs[*index], "an earlier row has its key");
+                    skip(&mut preview, *index, "an earlier row has its key");
                     let lines = lines.as_ref().filter(|_| preview.warnings.len() < MAX_WARNINGS);
                     preview.warnings.extend(lines.map(|lines| repeated_key(lines, first, *index)));
                 }
@@ -156,6 +179,13 @@ impl ImportOps<'_> {
             preview.warnings.push(format!("only {MAX_ENQUEUED} differences are listed, the changes first"));
         }
         preview.new = request.jobs.len() - preview.replaced - preview.skipped;
+        let running = || (0..is_skipped.len()).filter(|index| !is_skipped[*index]);
+        preview.shown = running().take(SHOWN).collect();
+        if request.file.is_some() {
+            let due = running().map(|index| &request.jobs[index]).filter(|job| job.run_at.is_none_or(|at| at <= now));
+            let names = due.map(|job| job.name.as_ref().or(preview.job_name.as_ref())).collect();
+            preview.starts_at_once = queue.has_worker_for(&names, exists).await?;
+        }
         preview.warnings.extend(keyless_warning(&config, others.len()));
         if exists && request.origins.is_none() {
             preview.warnings.extend(queue.repeated_keys_warning(&others).await?);

@@ -8,7 +8,7 @@ use acta::ops::BulkOutcome;
 use acta_core::interface::Restart;
 use acta_core::model::JobSpec;
 use acta_core::wire::{Wire, malformed};
-use acta_core::{Name, Namespace, Result, wire_by_serde, wire_enums, wire_structs};
+use acta_core::{Error, Name, Namespace, Result, wire_by_serde, wire_enums, wire_structs};
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -46,15 +46,17 @@ macro_rules! calls {
                 steps: Option<Restart>,
             },
             Preview { queue: Namespace, jobs: Vec<JobSpec>, origins: Origins, file: Option<SourceFile>, steps: Option<Restart> },
+            Repeats { queue: Namespace, jobs: Vec<JobSpec>, origins: Origins, file: Option<SourceFile> },
         }
 
         wire_enums!(Call {
             $($call { $($given),* },)+
             Add { queue, jobs, origins, key, file, steps },
             Preview { queue, jobs, origins, file, steps },
+            Repeats { queue, jobs, origins, file },
         });
 
-        const NAMES: &[&str] = &[$(stringify!($call),)+ "Preview"];
+        const NAMES: &[&str] = &[$(stringify!($call),)+ "Preview", "Repeats"];
 
         impl<'l> Performer<'l> {
             $(pub(crate) fn $method(self, $($given: $type),*) -> BoxFuture<'l, Result<$result>> {
@@ -77,6 +79,9 @@ macro_rules! calls {
                     Call::Preview { queue, jobs, origins, file, steps } => {
                         remote::answer(Box::pin(self.preview(&queue, &request(jobs, origins, file, steps))).await)
                     }
+                    Call::Repeats { queue, jobs, origins, file } => {
+                        remote::answer(Box::pin(self.repeats(&queue, &request(jobs, origins, file, None))).await)
+                    }
                 }
             }
         }
@@ -89,6 +94,7 @@ macro_rules! calls {
                     $(Self::$call { .. } => remote::answer(Result::<$result>::decode(answer)?),)+
                     Self::Add { .. } => remote::answer(Result::<AddOutcome>::decode(answer)?),
                     Self::Preview { .. } => remote::answer(Result::<AddPreview>::decode(answer)?),
+                    Self::Repeats { .. } => remote::answer(Result::<Vec<usize>>::decode(answer)?),
                 }
             }
         }
@@ -98,6 +104,7 @@ macro_rules! calls {
 calls! {
     Mapping: mapping(queue: Namespace) -> Option<ImportMapping>;
     RememberMapping: remember_mapping(queue: Namespace, mapping: ImportMapping) -> ();
+    Tables: tables(queue: Namespace) -> Vec<ImportTable>;
     Imports: imports(only: Option<Namespace>, limit: usize) -> Vec<Import>;
     Import: import(id: String) -> Import;
     ImportRecord: import_record(id: String) -> Import;
@@ -117,7 +124,7 @@ wire_structs! {
     Cell { member, text, read, fault }
     Change { index, key, member, before, after, kept }
     AddOutcome { items, warnings, import, conflicts, conflicts_in }
-    AddPreview { new, replaced, skipped, skip_reasons, changes, conflicts, job_name, warnings }
+    AddPreview { new, replaced, skipped, skip_reasons, changes, conflicts, job_name, warnings, shown, starts_at_once }
     SkippedRow { reason, count, index, key }
 }
 
@@ -158,6 +165,21 @@ impl Performer<'_> {
         let ImportRequest { jobs, origins, steps, file, .. } = request.clone();
         self.send(Call::Preview { queue, jobs, origins, file, steps }).await
     }
+
+    pub(crate) async fn repeats(self, queue: Namespace, request: &ImportRequest) -> Result<Vec<usize>> {
+        if !self.0.is_remote() {
+            return Box::pin(self.ops().repeats(&queue, request)).await;
+        }
+        let ImportRequest { jobs, origins, file, .. } = request.clone();
+        or_none(self.send(Call::Repeats { queue, jobs, origins, file }).await)
+    }
+}
+
+/// A server of release 0.5 does not know the call, and has recorded nothing for it.
+pub(crate) fn or_none<T>(answer: Result<Vec<T>>) -> Result<Vec<T>> {
+    answer.or_else(
+        |error| if matches!(error, Error::Invalid { what: "message", .. }) { Ok(Vec::new()) } else { Err(error) },
+    )
 }
 
 /// Whether a message is one for [`answer`]. An `Add` is, if it comes from a file or replaces failed jobs.

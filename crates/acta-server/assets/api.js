@@ -3,15 +3,16 @@
 /** The router's root URL, without a trailing slash. */
 export const root = new URL("../..", import.meta.url).href.slice(0, -1);
 
-/** @typedef {{rows: {line: number, text: string}[], headerRow?: number, columns: string[]}} Outline */
+/** @typedef {{rows: {line: number, text: string}[], headerRow?: number, columns: string[], sheets?: string[]}} Outline */
 
 export class Problem extends Error {
-  /** @param {{detail: string, field?: string, status?: number, outline?: Outline}} problem */
-  constructor({ detail, field, status, outline }) {
+  /** @param {{detail: string, field?: string, status?: number, outline?: Outline, questions?: import("./upload-questions.js").Question[]}} problem */
+  constructor({ detail, field, status, outline, questions = [] }) {
     super(detail);
     this.field = field;
     this.status = status;
     this.outline = outline;
+    this.questions = questions;
   }
 }
 

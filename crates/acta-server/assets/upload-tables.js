@@ -64,15 +64,16 @@ export function differences(changes) {
 /**
  * The rows that would be left out although their values are not those in the queue.
  * @param {Conflict[]} all
+ * @param {boolean} mayReplace Whether “Replace failed items” could still be ticked.
  */
-export function conflicts(all) {
+export function conflicts(all, mayReplace) {
   if (all.length === 0) return [];
   const rows = all.slice(0, MAX_CONFLICTS).flatMap(({ index, line, key = "", reason, differences: values }) => {
     const place = line === undefined ? `item ${index + 1}` : `line ${line}`;
     const cells = values.length > 0 ? values : [{ column: "", inFile: "", inJob: "" }];
     return cells.map(({ column, inFile, inJob }) => textRow("td", [place, key, column, inFile, inJob, reason]));
   });
-  const advice = "If a row is another item, choose a further key column. If it corrects a failed item, tick “Replace failed items”.";
+  const advice = `If a row is another item, choose a further key column.${mayReplace ? " If it corrects a failed item, tick “Replace failed items”." : ""}`;
   return [
     element("p", { class: "notice warn" }, `${count(all.length, "row")} will be left out with other values than the queue has. ${advice}`),
     scrolling("Conflicts", [textRow("th", ["Row", "Key", "Column", "In the file", "In the queue", "Reason"]), ...rows]),

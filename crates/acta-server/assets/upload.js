@@ -3,7 +3,8 @@
 import { api, parseExactly, Problem, request } from "./api.js";
 import { count, element, find, messageOf, toast } from "./dom.js";
 import { refresh } from "./live.js";
-import { clearHeaderRows, offer, showKeyLists } from "./upload-lists.js";
+import { chosenKey, clearLines, hasNoKey, offer, showKeyLists } from "./upload-lists.js";
+import { addAnswers, answerList, forgetAnswers, questionCard } from "./upload-questions.js";
 import { conflicts, differences, table } from "./upload-tables.js";
 
 /**
@@ -19,6 +20,8 @@ import { conflicts, differences, table } from "./upload-tables.js";
  * @property {string} [jobName]
  * @property {Record<string, any>[]} items
  * @property {string[]} columns
+ * @property {string[]} keyColumns
+ * @property {boolean} startsAtOnce
  * @property {string[]} notes
  * @property {string[]} warnings
  */
@@ -44,8 +47,10 @@ function options(form) {
     else query.append(name, dataset.field ? `${dataset.field}=${value}` : value);
   }
   for (const { name, value, dataset } of form.querySelectorAll("select")) {
-    if (value && !(isJson && name === "map")) query.append(name, dataset.field ? `${dataset.field}=${value}` : value);
+    if (value && !dataset.field) query.append(name, value);
   }
+  if (!isJson) chosenKey(form).forEach((column) => query.append("map", `key=${column}`));
+  addAnswers(query);
   return query;
 }
 
@@ -79,8 +84,9 @@ function suggest(list, values) {
  */
 function show(form, preview) {
   const { count: total, new: added, replaced, skipped, skipReasons, changes = [], jobName, items, columns, notes, warnings } = preview;
-  const showsItems = total > 0 && (added > 0 || replaced === 0);
-  const extent = showsItems && total > items.length ? `the first ${items.length} of ` : "";
+  const needsKey = columns.length > 0 && preview.keyColumns.length === 0 && !hasNoKey(form);
+  const extent = added + replaced > items.length ? `The first ${items.length} of the` : "The";
+  const kinds = [added && "new", replaced && "changed"].filter(Boolean).join(" and ");
   const outcome = Object.entries({ new: added, replaced, skipped }).map(([name, rows]) => `${rows.toLocaleString("en")} ${name}`);
   const reasons = skipReasons.map(({ reason, count: rows, index, key }) => {
     const first = key ?? `item ${index + 1}`;
@@ -90,30 +96,40 @@ function show(form, preview) {
   suggest("#columns", columns);
   offer(form, preview.outline);
   find("#preview", HTMLElement).replaceChildren(
-    element("h3", {}, `Preview of ${extent}${count(total, "item")}`),
+    ...answerList(form),
+    needsKey ? element("p", { class: "notice warn" }, "Choose the key column above, or “No key”.") : "",
+    element("h3", {}, `Preview of ${count(total, "item")}`),
     element("p", { id: "outcome" }, element("strong", {}, outcome.join(", "))),
     ...[...notes, ...reasons].map((note) => element("p", { class: "muted sentence" }, withLabels(form, note))),
     ...warnings.map((warning) => element("p", { class: "notice warn sentence" }, withLabels(form, warning))),
-    ...conflicts(preview.conflicts ?? []),
-    showsItems ? table(items) : "",
+    ...conflicts(preview.conflicts ?? [], form.querySelector("[name=replaceFailed]:not(:checked)") !== null),
+    ...(added ? [element("h3", {}, `${extent} ${kinds} items`), table(items)] : []),
     ...(replaced ? differences(changes) : []),
+    preview.startsAtOnce ? element("p", { id: "starts", class: "notice" }, "A worker is running, and will start these items at once.") : "",
   );
   const button = find(".primary", HTMLButtonElement, form);
   const differing = preview.conflicts?.length ?? 0;
   if (replaced) button.textContent = `Replace ${count(replaced, "item")}${added ? ` and add ${added}` : ""}`;
   else button.textContent = differing && !added ? `Record ${count(differing, "conflict")}` : `Add ${count(added, "item")}`;
-  button.disabled = added + replaced + differing === 0;
+  button.disabled = needsKey || added + replaced + differing === 0;
   if (replaced || differing) reveal(form);
 }
 
 /**
- * Shows why the file is refused, and opens the options if the message names one of them.
+ * Shows the file's faults and questions, and opens the options if a fault names one of them.
  * @param {HTMLFormElement} form
- * @param {string} message
+ * @param {unknown} error
  */
-function refuse(form, message) {
+function refuse(form, error) {
+  const questions = error instanceof Problem ? error.questions : [];
+  const faults = messageOf(error).split("\n").filter((line) => questions.every(({ text }) => text !== line));
+  const message = withLabels(form, faults.join("\n"));
   const lines = message.split("\n").map((line) => element("p", { class: "sentence" }, line));
-  find("#preview", HTMLElement).replaceChildren(element("div", { class: "notice bad" }, ...lines));
+  find("#preview", HTMLElement).replaceChildren(
+    ...answerList(form),
+    message ? element("div", { class: "notice bad" }, ...lines) : "",
+    ...questions.map((question) => questionCard(form, question)),
+  );
   const details = find("details", HTMLDetailsElement, form);
   details.open ||= [...details.querySelectorAll("label")].some((label) => message.includes(`“${captionOf(label)}”`));
   reveal(form);
@@ -138,21 +154,14 @@ async function preview(form) {
   } catch (error) {
     if (requested !== version) return;
     if (error instanceof Problem) offer(form, error.outline);
-    refuse(form, withLabels(form, messageOf(error)));
+    refuse(form, error);
   }
 }
 
-/**
- * Choosing the first key column skips existing keys, until the user decides otherwise.
- * @param {HTMLFormElement} form
- * @param {HTMLInputElement | HTMLSelectElement} changed
- */
-function followKey(form, changed) {
-  const box = form.querySelector("[name=unique]");
-  if (!(box instanceof HTMLInputElement)) return;
-  if (changed === box) box.dataset.chosen = "";
-  const isFirstKey = changed === form.querySelector("[data-field=key]") && !changed.querySelector("[selected]");
-  if (isFirstKey && !("chosen" in box.dataset)) box.checked = box.defaultChecked || changed.value !== "";
+/** @param {HTMLFormElement} form */
+function forgetFile(form) {
+  clearLines(form);
+  forgetAnswers();
 }
 
 /** @param {HTMLFormElement} form */
@@ -169,14 +178,16 @@ function invalidate(form) {
  */
 export async function upload(form, path) {
   const url = `${path}/items?${options(form)}&remember=true`;
-  /** @type {{items: {created: boolean, replaced?: boolean}[], conflicts?: object[]}} */
+  /** @type {{items: {created: boolean, replaced?: boolean, skipped?: string}[], conflicts?: object[]}} */
   const { items, conflicts: differing = [] } = await api("POST", url, chosenFile(form), { "Idempotency-Key": version });
   const [added, replaced] = [items.filter((item) => item.created).length, items.filter((item) => item.replaced).length];
-  const rest = items.length - added - replaced;
+  const reasons = items.flatMap(({ skipped }) => skipped ?? []);
+  const rest = items.length - added - replaced - reasons.length;
   const parts = [replaced && `replaced ${count(replaced, "failed item")}`, (added || !replaced) && `added ${count(added, "item")}`];
   const summary = `${parts.filter(Boolean).join(" and ")} in ${path.split("/").at(-1)}`;
-  const existed = `${rest ? `; ${rest} already existed` : ""}${differing.length ? `, ${differing.length} with other values` : ""}`;
-  toast(`${summary[0].toUpperCase()}${summary.slice(1)}${existed}`, differing.length ? "warn" : undefined);
+  const why = new Set(reasons).size === 1 ? `, because ${reasons[0].split(";")[0]}` : "";
+  const others = [rest && `${rest} already existed`, reasons.length && `skipped ${reasons.length}${why}`, differing.length && count(differing.length, "conflict")];
+  toast([`${summary[0].toUpperCase()}${summary.slice(1)}`, ...others].filter(Boolean).join("; "), differing.length ? "warn" : undefined);
   // The dialog must be closed, or the refresh leaves it without the remembered options.
   form.closest("dialog")?.close();
   await refresh();
@@ -185,16 +196,19 @@ export async function upload(form, path) {
 const form = document.querySelector("#upload form");
 if (form instanceof HTMLFormElement) {
   form.addEventListener("input", ({ target }) => {
-    if (target instanceof HTMLInputElement || target instanceof HTMLSelectElement) followKey(form, target);
-    if (target instanceof HTMLInputElement && target.type === "file") clearHeaderRows(form);
+    if (target instanceof HTMLInputElement && target.type === "file") forgetFile(form);
+    else if (target instanceof HTMLInputElement || target instanceof HTMLSelectElement) forgetAnswers(target.name);
     showKeyLists(form);
     invalidate(form);
   });
   // Choosing the same file again counts as cancelling, though its content may have changed.
-  form.addEventListener("cancel", () => invalidate(form));
+  form.addEventListener("cancel", () => {
+    forgetAnswers();
+    invalidate(form);
+  });
   form.addEventListener("opening", () => showKeyLists(form));
   form.addEventListener("reset", () => {
-    clearHeaderRows(form);
+    forgetFile(form);
     invalidate(form);
     find("#preview", HTMLElement).replaceChildren();
     suggest("#zones", Intl.supportedValuesOf("timeZone"));

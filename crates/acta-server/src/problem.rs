@@ -1,7 +1,7 @@
 //! Errors as `application/problem+json` (RFC 9457).
 
 use acta_core::Error;
-use acta_import::file::{ImportError, Outline};
+use acta_import::file::{ImportError, Outline, Question};
 use acta_store::health::Recurring;
 use axum::Json;
 use axum::http::{StatusCode, header};
@@ -30,6 +30,9 @@ pub(crate) struct Problem {
     /// For a table that is refused: its first rows and its headings.
     #[serde(skip_serializing_if = "Option::is_none")]
     outline: Option<Box<Outline>>,
+    /// What must be answered before a file is added. The `code` is then `question`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    questions: Vec<Question>,
 }
 
 impl Problem {
@@ -54,6 +57,7 @@ impl Problem {
             cause: None,
             field: None,
             outline: None,
+            questions: Vec::new(),
         }
     }
 
@@ -61,8 +65,11 @@ impl Problem {
         Self { field: Some(field.into()), ..Self::new(StatusCode::BAD_REQUEST, detail) }
     }
 
-    pub(crate) fn of_file(mut error: ImportError) -> Self {
-        Self { outline: error.outline.take(), ..Self::invalid("body", error.to_string()) }
+    pub(crate) fn of_file(ImportError { message, questions, outline }: ImportError) -> Self {
+        let lines: Vec<_> = message.lines().chain(questions.iter().map(|question| question.text.as_str())).collect();
+        let problem = Self::invalid("body", lines.join("\n"));
+        let code = if questions.is_empty() { problem.code } else { "question" };
+        Self { code, outline, questions, ..problem }
     }
 
     pub(crate) fn forbidden(detail: impl Into<String>) -> Self {

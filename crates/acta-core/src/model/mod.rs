@@ -60,4 +60,5 @@ pub use stats::*;
 pub use times::*;
 pub use transition::*;
 pub use trend::*;
+pub(crate) use workflow::IMPORT_CANCELLED;
 pub use workflow::*;

@@ -35,13 +35,17 @@ pub const DEPENDENCY_FAILED: &str = "dependency-failed";
 /// The exception code of a job that was cancelled with its parent.
 pub const PARENT_CANCELLED: &str = "parent-cancelled";
 /// The exception code of a job that was cancelled with its import. Another job may take its key.
-const IMPORT_CANCELLED: &str = "import-cancelled";
+pub(crate) const IMPORT_CANCELLED: &str = "import-cancelled";
 
 impl Detail {
     /// Whether the job was cancelled with its import, so that a row of another file may take its place.
     #[doc(hidden)]
     pub fn is_withdrawn(&self) -> bool {
         self.exception.as_ref().is_some_and(|exception| exception.code.as_deref() == Some(IMPORT_CANCELLED))
+    }
+
+    pub(crate) fn is_cancelled_by_hand(&self) -> bool {
+        self.exception.as_ref().is_some_and(|exception| exception.code.as_deref() == Some("cancelled"))
     }
 
     /// Changes the code of a cancelled job.

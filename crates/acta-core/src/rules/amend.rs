@@ -64,7 +64,7 @@ impl<R: Rows> Rules<'_, R> {
         key: Option<&Label>,
         by: &Amendments,
     ) -> Result<Operated> {
-        let (row, job) = self.find(id)?;
+        let (row, mut job) = self.find(id)?;
         let obstacles = [
             (job.state == State::Succeeded, "its work is done"),
             (job.state.is_final(), "restart it with the new payload instead"),
@@ -82,7 +82,7 @@ impl<R: Rows> Rules<'_, R> {
         let (changed, old_key) = (identity.payload != *payload, identity.dedup_key.clone());
         if changed {
             check_stays_encrypted(&identity, &job, payload)?;
-            key.map_or(Ok(()), |key| self.move_key(row, &mut identity, &job, key))?;
+            key.map_or(Ok(()), |key| self.move_key(row, &mut identity, &mut job, key))?;
             if let Some(new_key) = identity.dedup_key.as_ref().filter(|_| identity.dedup_key != old_key) {
                 self.take_key_again(&identity, new_key, &job)?;
             }

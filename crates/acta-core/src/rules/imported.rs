@@ -2,8 +2,8 @@
 
 use super::operate::refused;
 use super::{Rows, Rules};
-use crate::interface::{Amendments, Operated};
-use crate::model::{Identity, JobState};
+use crate::interface::{Amendments, Failure, Operated, Outcome};
+use crate::model::{FailureKind, IMPORT_CANCELLED, Identity, JobState, KeyHold};
 use crate::value::{JobId, Label, Result, State};
 
 fn unchanged(job: &JobState) -> Operated {
@@ -13,11 +13,14 @@ fn unchanged(job: &JobState) -> Operated {
 impl<R: Rows> Rules<'_, R> {
     pub(super) fn withdraw(&mut self, id: &JobId, by: &Amendments) -> Result<Operated> {
         let (row, before) = self.find(id)?;
-        // A job that was cancelled earlier may have been running then.
         let keeps_key = match before.state {
             State::Succeeded => false,
             State::Failed => true,
-            State::Cancelled => before.fence > 0 && !self.rows.detail(row)?.is_withdrawn(),
+            // An operator has ruled the row out, or it may have been running when it was cancelled.
+            State::Cancelled => {
+                let detail = self.rows.detail(row)?;
+                detail.is_cancelled_by_hand() || (before.fence > 0 && !detail.is_withdrawn())
+            }
             _ if before.state.is_held() => true,
             _ => before.fence > 0 && !self.rows.step_names(row)?.is_empty(),
         };
@@ -40,6 +43,18 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn finish_withdrawal(&mut self, id: &JobId, by: &Amendments) -> Result<Operated> {
         let (row, job) = self.find(id)?;
         if self.rows.outline(row)?.attributes.withdrawn { self.withdraw(id, by) } else { Ok(unchanged(&job)) }
+    }
+
+    /// Frees the key of a withdrawn job whose attempt has failed, unless it has saved steps. Returns the outcome that
+    /// says so.
+    pub(super) fn make_way(&mut self, row: u64) -> Result<Option<Outcome>> {
+        if !self.rows.step_names(row)?.is_empty() {
+            return Ok(None);
+        }
+        let identity = self.rows.outline(row)?;
+        self.give_up_key(&identity)?;
+        let failure = Failure::new(FailureKind::System, "the attempt failed after its import was cancelled");
+        Ok(Some(Outcome::Failed(Failure { code: Some(IMPORT_CANCELLED.into()), ..failure })))
     }
 
     pub(super) fn adopt_row(&mut self, id: &JobId) -> Result<Operated> {
@@ -74,18 +89,26 @@ impl<R: Rows> Rules<'_, R> {
         }
     }
 
-    /// Gives a job another key. If it was added as unique, the new key must be free, and the caller then takes it.
-    pub(super) fn move_key(&mut self, row: u64, job: &mut Identity, standing: &JobState, key: &Label) -> Result<()> {
+    /// Gives a job another key. If it had none or a unique one, the new key must be free, and the caller then takes it.
+    pub(super) fn move_key(
+        &mut self,
+        row: u64,
+        job: &mut Identity,
+        standing: &mut JobState,
+        key: &Label,
+    ) -> Result<()> {
         if job.key.as_ref() == Some(key) {
             return Ok(());
         }
-        if job.dedup_key.is_some() && job.dedup_key == job.key {
+        if job.dedup_key == job.key {
             if let Some(owner) = self.rows.key(key)?.filter(|owner| owner.expires_at.is_none_or(|end| end > self.now)) {
                 let why = format!("its corrected key {:?} belongs to {}", key.as_str(), owner.id);
                 return Err(refused(&job.id, standing, &why));
             }
             self.give_up_key(job)?;
-            job.dedup_key = Some(key.clone());
+            if job.dedup_key.replace(key.clone()).is_none() {
+                standing.key_hold = KeyHold::Kept;
+            }
         }
         job.key = Some(key.clone());
         self.rows.save_keys(row, key, job.dedup_key.as_ref())

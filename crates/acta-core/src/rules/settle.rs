@@ -94,6 +94,9 @@ impl<R: Rows> Rules<'_, R> {
         };
         let forgiven = job_state.attempts - attempts;
         let event = self.judge(row, (job_state, attempts), outcome, delay_ms, &mut facts)?;
+        let is_withdrawn = event == Event::Withdraw && !job_state.cancel_requested && *outcome != Outcome::Cancelled;
+        let withdrawal = if is_withdrawn { self.make_way(row)? } else { None };
+        let outcome = withdrawal.as_ref().unwrap_or(outcome);
         let event = self.trip((row, job_state), outcome, event, &facts)?;
         match (&interruption, event) {
             (_, Event::RetryNow | Event::RetryLater) => {
@@ -142,6 +145,9 @@ impl<R: Rows> Rules<'_, R> {
                     failure.is_final || (failure.kind == FailureKind::Business && family.business_is_final());
                 if is_final || !job_state.retryable || !self.has_attempts_left(row, attempts, job_state.max_attempts)? {
                     return Ok(Event::Fail);
+                }
+                if self.rows.outline(row)?.attributes.withdrawn {
+                    return Ok(Event::Withdraw);
                 }
                 let delay = delay_ms.map_or_else(|| self.delay_ms(row, attempts, failure.retry_after), Ok)?;
                 facts.run_at = (delay > 0).then(|| self.now.plus_ms(delay));

@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 
-use serde::Serialize;
-use utoipa::ToSchema;
+use super::outline::Outline;
+use super::questions::Question;
 
 const MAX_WARNINGS: usize = 20;
 /// How many causes are named at once, and how many lines for each.
@@ -12,31 +12,12 @@ const MAX_LINES: usize = 20;
 /// A file is read no further after this many faulty rows.
 const MAX_FAULTS: usize = 10_000;
 
-/// The start of a table, from which a person can choose its header and its columns.
-#[derive(Clone, Debug, Default, Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Outline {
-    /// The first rows that are not blank.
-    pub rows: Vec<OutlineRow>,
-    /// The line that was taken as the header.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub header_row: Option<u64>,
-    /// Its headings.
-    pub columns: Vec<String>,
-}
-
-#[derive(Clone, Debug, Serialize, ToSchema)]
-pub struct OutlineRow {
-    pub line: u64,
-    /// The start of its cells.
-    pub text: String,
-}
-
-/// An import error. Each line of its message gives a location, a cause and the fix.
+/// Why a file is not added: it has faults, or open questions.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{message}")]
 pub struct ImportError {
-    pub(crate) message: String,
+    /// Each line gives a location, a cause and the fix. It is empty if there are only questions.
+    pub message: String,
+    pub questions: Vec<Question>,
     /// Present if the file is a table.
     pub outline: Option<Box<Outline>>,
 }
@@ -45,7 +26,20 @@ pub(crate) type Result<T, E = ImportError> = std::result::Result<T, E>;
 
 impl ImportError {
     pub(crate) fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into(), outline: None }
+        Self { message: message.into(), questions: Vec::new(), outline: None }
+    }
+}
+
+impl Display for ImportError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let parts = self.message.lines().map(String::from).chain(self.questions.iter().map(Question::to_string));
+        f.write_str(&parts.collect::<Vec<_>>().join("\n"))
+    }
+}
+
+impl From<Question> for ImportError {
+    fn from(question: Question) -> Self {
+        Self { questions: vec![question], ..Self::new("") }
     }
 }
 
@@ -87,23 +81,21 @@ impl<T: Into<String>> From<T> for Fault {
 pub(crate) struct Faults(Vec<(Fault, Vec<u64>)>);
 
 impl Faults {
-    pub(crate) fn add(&mut self, line: u64, fault: Fault) {
+    /// Returns whether there are so many that the rest of the file need not be read.
+    pub(crate) fn add(&mut self, line: u64, fault: Fault) -> bool {
         match self.0.iter_mut().find(|(known, _)| known.cause == fault.cause) {
             Some((_, lines)) => lines.push(line),
             None => self.0.push((fault, vec![line])),
         }
+        self.0.len() == MAX_CAUSES || self.0.iter().any(|(_, lines)| lines.len() == MAX_FAULTS)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(crate) fn is_full(&self) -> bool {
-        self.0.len() == MAX_CAUSES || self.0.iter().any(|(_, lines)| lines.len() == MAX_FAULTS)
-    }
-
     /// One line for each cause, and another for its further rows.
-    pub(crate) fn describe(&self) -> Vec<String> {
+    pub(crate) fn describe(&self) -> String {
         let mut text = Vec::new();
         for (fault, lines) in &self.0 {
             text.push(at(lines[0], &fault.message).message);
@@ -115,6 +107,6 @@ impl Faults {
                 (_, more) => text.push(format!("lines {} and {more} more: the same fault", listed.join(", "))),
             }
         }
-        text
+        text.join("\n")
     }
 }

@@ -1,4 +1,4 @@
-//! Reads items from CSV, workbooks and JSON. A file is accepted whole or not at all.
+//! Reads items from CSV, workbooks and JSON. A file gives its items, or faults and questions.
 //!
 //! A table passes through four stages, each of which uses only the earlier ones: `reading` its rows, finding its
 //! `header`, typing its `cells`, and making `jobs`.
@@ -8,6 +8,8 @@ mod errors;
 mod header;
 mod jobs;
 mod options;
+mod outline;
+mod questions;
 mod reading;
 mod syntax;
 
@@ -18,12 +20,14 @@ use acta_core::{Family, Timestamp};
 use sha2::{Digest as _, Sha256};
 
 pub use cells::editing::{RowEditor, ShownCell};
-pub use errors::{ImportError, Outline};
+pub use errors::ImportError;
 use errors::{Result, at};
-pub use jobs::Imported;
 use jobs::{Collector, json};
+pub use jobs::{Imported, Intent};
 pub use options::{Format, Options};
-use reading::{Rows, delimited, encoding, workbook, xls};
+pub use outline::Outline;
+pub use questions::Question;
+use reading::{MAX_TOTAL_BYTES, Row, delimited, encoding, workbook, xls};
 use syntax::LAST_ROW;
 pub use syntax::{Syntax, with_advice};
 
@@ -49,74 +53,68 @@ impl Read for Hashing<'_> {
 /// Reads the items for a queue of `family`. Relative times count from `now`.
 pub fn read(input: &mut dyn Read, options: &Options, family: Family, now: Timestamp) -> Result<Imported> {
     let (mut collector, mut input) = (Collector::new(options, family, now)?, Hashing(input, Sha256::new()));
-    read_any_format(&mut input, &mut collector)?;
-    // The footer belongs to the digest too.
+    let mut outline = Outline::default();
+    let read = read_any_format(&mut input, &mut collector, &mut outline);
+    let outline = Some(outline).filter(|outline| !outline.rows.is_empty() || !outline.sheets.is_empty());
+    if let Err(error) = read {
+        return Err(ImportError { outline: outline.map(Box::new), ..error });
+    }
     std::io::copy(&mut input, &mut std::io::sink())?;
-    Ok(Imported { sha256: hex::encode(input.1.finalize()), ..collector.imported })
+    Ok(Imported { sha256: hex::encode(input.1.finalize()), outline, ..collector.imported })
 }
 
-fn read_any_format(input: impl Read, collector: &mut Collector<'_>) -> Result<()> {
+fn read_any_format(input: impl Read, collector: &mut Collector<'_>, outline: &mut Outline) -> Result<()> {
     let options = collector.options;
     let (start, input) = sample(input)?;
     if start.starts_with(&[0xd0, 0xcf, 0x11, 0xe0]) {
-        return xls::read(input, options, |rows, warnings| read_table(rows, warnings, collector));
+        return read_table(xls::read(input, options, outline)?, collector, outline);
     }
     if start.starts_with(b"PK\x03\x04") || options.format == Some(Format::Xlsx) {
-        return workbook::read(input, options, |rows, warnings| read_table(rows, warnings, collector));
+        return read_table(workbook::read(input, options, outline)?, collector, outline);
     }
-    let (start, input) = sample(encoding::transcoded(&start, input, options)?)?;
-    let opening = start.trim_ascii_start().iter().take(10).map(u8::to_ascii_lowercase).collect::<Vec<_>>();
-    if ["<html", "<!doctype", "<table", "<?xml"].iter().any(|tag| opening.starts_with(tag.as_bytes())) {
+    let given = encoding::given(options)?;
+    let (start, ..) = given.unwrap_or(encoding_rs::UTF_8).decode(&start);
+    let opening = start.trim_start().chars().take(10).collect::<String>().to_lowercase();
+    if ["<html", "<!doctype", "<table", "<?xml"].iter().any(|tag| opening.starts_with(tag)) {
         return Err(ImportError::new("this is HTML or XML; open it in a spreadsheet program, and save it as .xlsx"));
     }
-    let first = opening.first();
-    let is_json = options.format.map_or(matches!(first, Some(b'{' | b'[')), |format| format == Format::Jsonl);
-    if !is_json {
-        let dialect = header::dialect(&start, options)?;
-        let mut rows = delimited::Rows::of(input, dialect, options);
-        collector.delimiter = Some(dialect.delimiter);
-        read_table(&mut rows.by_ref().skip(dialect.declarations), Vec::new(), collector)?;
-        if let Some(warning) = rows.warning() {
-            collector.warn(warning);
-        }
-    } else if [&options.map, &options.keep, &options.columns].iter().any(|list| !list.is_empty())
-        && !json::is_report(&start)
-    {
+    if !options.format.map_or(opening.starts_with(['{', '[']), |format| format == Format::Jsonl) {
+        return read_table(read_delimited(input, collector)?, collector, outline);
+    }
+    let names_columns = options.mapped().next().is_some() || !options.keep.is_empty() || !options.columns.is_empty();
+    if names_columns && !json::is_report(&start) {
         let [map, keep, columns] =
             [syntax::MAP, syntax::KEEP, syntax::COLUMNS].map(|option| options.syntax.name(option));
-        return Err(ImportError::new(format!(
-            "{map}, {keep} and {columns} apply to tables; JSON items name their own fields"
-        )));
-    } else if first == Some(&b'[') {
-        json::read_array(input, collector)?;
-    } else {
-        json::read_lines(input, collector)?;
-        collector.link_copies();
+        let why = match options.syntax {
+            Syntax::Flags => format!("{map}, {keep} and {columns} apply to tables"),
+            Syntax::QueryParameters => "columns can be chosen only in tables".into(),
+        };
+        return Err(ImportError::new(format!("{why}; JSON items name their own fields")));
     }
-    Ok(())
+    if opening.starts_with('[') {
+        return json::read_array(encoding::transcoded(input, given), collector);
+    }
+    json::read_lines(encoding::transcoded(input, given), collector).map(|()| collector.link_copies())
 }
 
-fn read_table(rows: Rows<'_>, warnings: Vec<String>, collector: &mut Collector<'_>) -> Result<()> {
-    collector.imported.warnings = warnings;
-    let (mut outline, mut advice) = (Outline::default(), None);
-    let (mut rows, last) = (rows.peekable(), collector.options.last_row.unwrap_or(u64::MAX));
-    let mut above_footer = std::iter::from_fn(|| rows.next_if(|row| !row.as_ref().is_ok_and(|row| row.line > last)));
-    let read = header::find(&mut above_footer, collector.options, &mut outline).and_then(|table| {
-        let Some(table) = table else { return Ok(()) };
-        advice = table.other_header(collector.options);
-        jobs::read_table(table, collector)
-    });
-    match read {
-        Ok(()) => collector.imported.outline = Some(outline),
-        Err(ImportError { message, .. }) => {
-            let lines: Vec<_> = [message].into_iter().chain(advice).collect();
-            return Err(ImportError { message: lines.join("\n"), outline: Some(outline.into()) });
-        }
+fn read_delimited(input: impl Read, collector: &mut Collector<'_>) -> Result<Vec<Row>> {
+    let mut bytes = Vec::new();
+    if input.take(MAX_TOTAL_BYTES as u64 + 1).read_to_end(&mut bytes)? > MAX_TOTAL_BYTES {
+        return Err(ImportError::new("a CSV file may have 512 MiB, and a row 4 MiB; split the file"));
     }
-    let mut footer = rows.map_while(Result::ok).filter(|row| row.filled().next().is_some());
-    if let Some(first) = footer.next() {
-        let (count, option) = ((footer.count() as u64 + 1).of("row"), collector.options.syntax.name(LAST_ROW));
+    let text = encoding::decode(&bytes, collector.options)?;
+    let dialect = header::dialect(&text, collector.options)?;
+    collector.delimiter = Some(dialect.delimiter);
+    reading::load(delimited::Rows::of(&text, dialect).skip(dialect.declarations), collector.options.last_row)
+}
+
+fn read_table(mut rows: Vec<Row>, collector: &mut Collector<'_>, outline: &mut Outline) -> Result<()> {
+    let options = collector.options;
+    let footer = rows.split_off(rows.partition_point(|row| row.line <= options.last_row.unwrap_or(u64::MAX)));
+    if let Some(first) = footer.first() {
+        let (count, option) = ((footer.len() as u64).of("row"), options.syntax.name(LAST_ROW));
         collector.warn(at(first.line, format!("{option} leaves out {count} from here on")));
     }
-    Ok(())
+    let table = header::find(rows, options, &collector.imported.choices, outline);
+    table.map_or(Ok(()), |table| jobs::read_table(table, collector))
 }

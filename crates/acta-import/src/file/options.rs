@@ -6,12 +6,15 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::syntax::Syntax;
-use crate::ImportMapping;
+use crate::records::table::Layout;
+use crate::{ImportMapping, ImportTable};
 
 /// Fields that a heading sets regardless of its case and spacing.
 pub(crate) const LOOSE: [&str; 7] = ["key", "lane", "unique", "maxAttempts", "retryable", "runAt", "expiresAt"];
 /// Fields whose names are common business headings too. Only the exact spelling sets them.
 pub(crate) const EXACT: [&str; 4] = ["payload", "name", "lease", "priority"];
+/// The entry of [`Options::map`] which says that a table has no key.
+pub(crate) const NO_KEY: &str = "key=";
 
 pub(crate) fn normalized(heading: &str) -> String {
     let is_spacing = |character: &char| character.is_whitespace() || "_-:\u{feff}\u{200b}".contains(*character);
@@ -25,7 +28,7 @@ pub(crate) fn field_like(heading: &str) -> Option<&'static str> {
 
 /// Whether a heading resembles a field or is named in the options.
 pub(crate) fn is_known(heading: &str, options: &Options) -> bool {
-    let mapped = options.map.iter().filter_map(|entry| Some(entry.split_once('=')?.1));
+    let mapped = options.mapped().map(|(_, column)| column);
     field_like(heading).is_some()
         || mapped.chain(options.keep.iter().map(String::as_str)).any(|named| normalized(named) == normalized(heading))
 }
@@ -59,7 +62,7 @@ impl Format {
     }
 }
 
-/// How to read a file. What is not set is detected, or refused if it is ambiguous.
+/// How to read a file. What is not set is detected, or asked for if it is in doubt.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub format: Option<Format>,
@@ -67,6 +70,8 @@ pub struct Options {
     pub delimiter: Option<String>,
     pub encoding: Option<String>,
     pub header_row: Option<u64>,
+    /// How many rows the header has.
+    pub header_height: Option<u8>,
     /// The last line above a footer.
     pub last_row: Option<u64>,
     /// The headings of a table that has none.
@@ -78,7 +83,11 @@ pub struct Options {
     pub timezone: Option<String>,
     /// `point` or `comma`.
     pub decimal_mark: Option<String>,
-    pub skips_totals: bool,
+    /// The rows to leave out, and those to add: lines, ranges of them, or the names of causes.
+    pub skip: Vec<String>,
+    pub take: Vec<String>,
+    /// The tables of the queue's earlier imports, newest first.
+    pub earlier: Vec<ImportTable>,
     /// Whether the rows correct failed jobs.
     pub replaces_failed: bool,
     /// The columns whose cells are taken as written, even if they only respell a stored value or key.
@@ -93,14 +102,29 @@ pub struct Options {
 }
 
 impl Options {
-    /// The options that a queue can remember.
+    /// Each field that is given a column, with that column.
+    pub(crate) fn mapped(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.map.iter().filter(|entry| *entry != NO_KEY).filter_map(|entry| entry.split_once('='))
+    }
+
+    pub(crate) fn wants_no_key(&self) -> bool {
+        self.map.iter().any(|entry| entry == NO_KEY)
+    }
+
+    pub(crate) fn layouts(&self) -> impl Iterator<Item = &Layout> {
+        self.earlier.iter().filter_map(|table| table.layout.as_ref())
+    }
+
+    /// The options that a queue can remember. None of them turns off a protection.
     pub fn mapping(&self) -> ImportMapping {
-        let mut mapping = ImportMapping::default();
-        (mapping.map, mapping.keep) = (self.map.clone(), self.keep.clone());
-        (mapping.date_format, mapping.timezone) = (self.date_format.clone(), self.timezone.clone());
-        (mapping.job_name, mapping.unique) = (self.defaults.name.clone(), self.defaults.unique == Some(true));
-        mapping.skip_totals = self.skips_totals;
-        mapping
+        ImportMapping {
+            map: self.map.iter().filter(|entry| *entry != NO_KEY).cloned().collect(),
+            keep: self.keep.clone(),
+            date_format: self.date_format.clone(),
+            timezone: self.timezone.clone(),
+            job_name: self.defaults.name.clone(),
+            unique: self.mapped().any(|(field, _)| field_like(field) == Some("key")),
+        }
     }
 
     /// Fills the options that are not set from a remembered mapping.
@@ -110,9 +134,7 @@ impl Options {
         self.map.extend(mapping.map.into_iter().filter(|entry| !given.contains(&field(entry))));
         self.keep.extend(mapping.keep.into_iter().filter(|column| !self.keep.contains(column)).collect::<Vec<_>>());
         self.date_format = self.date_format.take().or(mapping.date_format);
-        self.skips_totals |= mapping.skip_totals;
         self.timezone = self.timezone.take().or(mapping.timezone);
         self.defaults.name = self.defaults.name.take().or(mapping.job_name);
-        self.defaults.unique = self.defaults.unique.or(mapping.unique.then_some(true));
     }
 }

@@ -22,15 +22,18 @@ pub(crate) const DATE_FORMAT: Setting = Setting("--date-format", "dateFormat");
 pub(crate) const DECIMAL_MARK: Setting = Setting("--decimal-mark", "decimalMark");
 pub(crate) const DELIMITER: Setting = Setting("--delimiter", "delimiter");
 pub(crate) const ENCODING: Setting = Setting("--encoding", "encoding");
+pub(crate) const HEADER_HEIGHT: Setting = Setting("--header-height", "headerHeight");
 pub(crate) const HEADER_ROW: Setting = Setting("--header-row", "headerRow");
-pub(crate) const JOB_NAME: Setting = Setting("--job-name", "jobName");
 pub(crate) const KEEP: Setting = Setting("--keep", "keep");
 pub(crate) const LAST_ROW: Setting = Setting("--last-row", "lastRow");
 pub(crate) const MAP: Setting = Setting("--map", "map");
+pub(crate) const REPEATED_KEYS: Setting = Setting("--allow-repeated-keys", "unique=false");
 pub(crate) const REPLACE_FAILED: Setting = Setting("--replace-failed", "replaceFailed");
 pub(crate) const SHEET: Setting = Setting("--sheet", "sheet");
-pub(crate) const SKIP_TOTALS: Setting = Setting("--skip-totals", "skipTotals");
+pub(crate) const SKIP: Setting = Setting("--skip", "skip");
+pub(crate) const TAKE: Setting = Setting("--take", "take");
 pub(crate) const TIMEZONE: Setting = Setting("--timezone", "timezone");
+pub(crate) const UNIQUE: Setting = Setting("--unique", "unique=true");
 
 impl Syntax {
     pub(crate) fn name(self, Setting(flag, parameter): Setting) -> String {
@@ -40,15 +43,27 @@ impl Syntax {
         }
     }
 
-    /// An option with a value, ready to paste.
-    pub(crate) fn with(self, Setting(flag, parameter): Setting, value: &str) -> String {
-        match self {
-            Self::Flags => format!("{flag} {}", value.split('=').map(shell_quote).collect::<Vec<_>>().join("=")),
+    /// Options that are ready to paste. A switch has an empty value.
+    pub(crate) fn options(self, options: &[(Setting, &str)]) -> String {
+        let option = |&(Setting(flag, parameter), value): &(Setting, &str)| match self {
+            Self::Flags if value.is_empty() => flag.into(),
+            Self::QueryParameters if value.is_empty() => parameter.into(),
+            Self::Flags => {
+                let quoted = |part: &str| if part.is_empty() { String::new() } else { shell_quote(part).to_string() };
+                format!("{flag} {}", value.split('=').map(quoted).collect::<Vec<_>>().join("="))
+            }
             Self::QueryParameters => {
                 let value: String = form_urlencoded::byte_serialize(value.as_bytes()).collect();
-                format!("`{parameter}={}`", value.replace("%3D", "="))
+                format!("{parameter}={}", value.replace("%3D", "=").replace("%2C", ","))
             }
-        }
+        };
+        options.iter().map(option).collect::<Vec<_>>().join(if self == Self::Flags { " " } else { "&" })
+    }
+
+    /// An option with a value, as part of a message.
+    pub(crate) fn with(self, setting: Setting, value: &str) -> String {
+        let option = self.options(&[(setting, value)]);
+        if self == Self::Flags { option } else { format!("`{option}`") }
     }
 
     pub(crate) fn as_csv(self) -> &'static str {

@@ -6,7 +6,7 @@ use acta::internal::Schema;
 use acta::ops::{BATCH, JobView};
 use acta_core::interface::JobQuery;
 use acta_core::model::{JobSpec, KeyRecord};
-use acta_core::{JobId, Label, Result, State};
+use acta_core::{JobId, Json, Label, Result, State, Timestamp};
 
 use super::sameness::Notation;
 use super::{Cell, Exported, SheetRow, obstacle};
@@ -46,7 +46,12 @@ pub(super) struct Candidates {
     pub(super) schema: Option<Schema>,
     /// Those of the open failures.
     pub(super) tables: Tables,
+    /// The jobs whose correction was cancelled, each with its payload from before that. Another file may correct them.
+    pub(super) undone: HashMap<JobId, Json>,
 }
+
+/// The result of [`Importer::undone_corrections`], once a row has needed it.
+pub(super) type Undone = Option<HashMap<JobId, Timestamp>>;
 
 /// The deduplication key by which a row without an id is matched.
 pub(super) fn dedup_key(row: &JobSpec) -> Option<&Label> {
@@ -54,12 +59,12 @@ pub(super) fn dedup_key(row: &JobSpec) -> Option<&Label> {
 }
 
 impl Importer {
-    pub(super) async fn candidates(&self, rows: &[Row<'_>]) -> Result<Candidates> {
-        let found = self.existing_candidates(rows).await;
+    pub(super) async fn candidates(&self, rows: &[Row<'_>], corrections: &mut Undone) -> Result<Candidates> {
+        let found = self.existing_candidates(rows, corrections).await;
         found.or_else(|error| if error.is_not_found() { Ok(Candidates::default()) } else { Err(error) })
     }
 
-    async fn existing_candidates(&self, rows: &[Row<'_>]) -> Result<Candidates> {
+    async fn existing_candidates(&self, rows: &[Row<'_>], corrections: &mut Undone) -> Result<Candidates> {
         let mut by_key = self.jobs_by_key(rows.iter().filter_map(|row| row.job.key.as_ref())).await?;
         let without_ids = || rows.iter().filter(|row| row.origin.is_none()).map(|row| row.job);
         let keys: Vec<Label> = without_ids().filter_map(dedup_key).cloned().collect();
@@ -72,8 +77,21 @@ impl Importer {
         }
         let mut by_id = self.ledger.jobs().by_ids(&ids, false).await?;
         by_id.retain(|_, job| job.namespace == self.namespace);
-        let failures: Vec<_> = by_id.values().filter(|job| obstacle(job).is_none()).map(JobView::id).collect();
-        let failures = self.ledger.jobs().by_ids(&failures, true).await?;
+        let is_undone =
+            |job: &JobView| job.job.is_withdrawn() && job.state().is_final() && job.state() != State::Succeeded;
+        if by_id.values().any(is_undone) && corrections.is_none() {
+            *corrections = Some(self.undone_corrections().await?);
+        }
+        let corrected_at = |job: &JobView| corrections.as_ref()?.get(job.id()).copied().filter(|_| is_undone(job));
+        let failures = by_id.values().filter(|job| obstacle(job).is_none() || corrected_at(job).is_some());
+        let failures = self.ledger.jobs().by_ids(&failures.map(JobView::id).collect::<Vec<_>>(), true).await?;
+        let mut undone = HashMap::new();
+        for (job, at) in failures.values().filter_map(|job| Some((job, corrected_at(job)?))) {
+            let since =
+                self.ledger.jobs().history_entries(job.id()).await?.into_iter().filter(|step| step.entry.at >= at);
+            let before = since.filter_map(|step| step.previous_payload).next();
+            undone.insert(job.id().clone(), before.unwrap_or_else(|| job.payload().clone()));
+        }
         // A spreadsheet may have respelt a row's key.
         let keys = failures.values().filter_map(|job| job.job.identity.key.as_ref());
         let unread: Vec<_> = keys.filter(|key| !by_key.contains_key(*key)).cloned().collect();
@@ -82,7 +100,7 @@ impl Importer {
         }
         let tables = Tables::of(&self.ledger, failures.values().map(|job| &job.job.identity)).await?;
         by_id.extend(failures);
-        Ok(Candidates { by_key, owners, by_id, schema: None, tables })
+        Ok(Candidates { by_key, owners, by_id, schema: None, tables, undone })
     }
 
     /// The owner of each of these deduplication keys that is taken.

@@ -155,20 +155,20 @@ pub(crate) struct Correction {
 }
 
 impl Correction {
-    /// Fails with a reason to skip the row if its changes cannot have been intended.
-    pub(super) fn new(job: &JobView, row: Row<'_>, schema: Option<&Schema>) -> Result<Self, String> {
+    /// Fails with a reason to skip the row if its changes cannot have been intended. The row is compared with the
+    /// payload `before`, from which its author started.
+    pub(super) fn new(job: &JobView, before: &Json, row: Row<'_>, schema: Option<&Schema>) -> Result<Self, String> {
         if is_encrypted(job.payload()) {
             return Err(CORRECT_ENCRYPTED.into());
         }
-        let (old, new) = (members(job.payload()), members(&row.job.payload));
+        let (old, new) = (members(before), members(&row.job.payload));
         let is_shared = |name| new.as_ref().is_some_and(|new| new.contains_key::<String>(name));
         if old.as_ref().is_some_and(|old| !old.is_empty() && !old.keys().any(is_shared)) {
             return Err("its payload has none of the job's members; check the columns".into());
         }
         let is_object = new.is_some();
         let whole = |payload: &Json| IndexMap::from([(String::new(), payload.clone())]);
-        let (old, mut new) =
-            (old.unwrap_or_else(|| whole(job.payload())), new.unwrap_or_else(|| whole(&row.job.payload)));
+        let (old, mut new) = (old.unwrap_or_else(|| whole(before)), new.unwrap_or_else(|| whole(&row.job.payload)));
         let change = |member: &String, after: Option<&Json>, kept| Change {
             index: row.index,
             key: job.job.identity.key.clone(),
@@ -177,7 +177,7 @@ impl Correction {
             after: after.map(ToString::to_string),
             kept,
         };
-        let wrong = schema.map_or_default(|schema| schema.wrong_members(job.payload()));
+        let wrong = schema.map_or_default(|schema| schema.wrong_members(before));
         let mut changes = Vec::new();
         for (member, value) in new.iter_mut().filter(|(member, value)| old.get(*member) != Some(*value)) {
             let was = old.get(member).map(|before| text_of(before.as_str()));
@@ -203,7 +203,7 @@ impl Correction {
         } else if is_object {
             Json::new(serde_json::to_string(&new).unwrap_or_default()).map_err(|error| error.to_string())?
         } else {
-            job.payload().clone()
+            before.clone()
         };
         Ok(Self { is_change: payload != *job.payload(), payload, changes })
     }

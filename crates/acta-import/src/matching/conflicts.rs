@@ -40,6 +40,9 @@ pub struct Conflict {
     pub reason: String,
     /// Up to 20. There are none if the job is encrypted or gone, or if the caller may not read it.
     pub differences: Vec<Difference>,
+    /// The job has since been given the row's values.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub resolved: bool,
 }
 
 /// A column in which a row differs from its job. Long values are cut short.
@@ -57,19 +60,27 @@ pub struct Difference {
 impl Conflict {
     fn new(row: Row<'_>, job: Option<&JobId>, reason: &str, differences: Vec<Difference>) -> Self {
         let (line, key) = (row.sheet.map(|sheet| sheet.line), row.job.key.clone());
-        Self { index: row.index, line, key, job: job.cloned(), reason: reason.into(), differences }
+        Self { index: row.index, line, key, job: job.cloned(), reason: reason.into(), differences, resolved: false }
     }
 
     /// The conflict of a row whose key another process has taken during the import.
     pub(crate) fn unforeseen(index: usize, line: Option<u64>, job: &JobId) -> Self {
         let reason = "a job with other values has just taken its key".into();
-        Self { index, line, key: None, job: Some(job.clone()), reason, differences: Vec::new() }
+        Self { index, line, key: None, job: Some(job.clone()), reason, differences: Vec::new(), resolved: false }
     }
 
     /// The conflict of a row that has counted on a job, which is now cancelled with another import.
     pub(crate) fn of_tie(tie: &Tie, key: Option<Label>) -> Self {
         let reason = "its job was cancelled with another import; import this file again".into();
-        Self { index: tie.index, line: tie.line, key, job: Some(tie.job.clone()), reason, differences: Vec::new() }
+        Self {
+            index: tie.index,
+            line: tie.line,
+            key,
+            job: Some(tie.job.clone()),
+            reason,
+            differences: Vec::new(),
+            resolved: false,
+        }
     }
 
     /// Such as `line 3`.
@@ -86,7 +97,7 @@ impl fmt::Display for Conflict {
             let column = if column.is_empty() { "the payload" } else { column };
             write!(f, "{column} is {in_file:?} in the file and {in_job:?} in the job; ")?;
         }
-        f.write_str(&self.reason)?;
+        f.write_str(if self.resolved { "resolved, since its job was corrected" } else { &self.reason })?;
         self.job.as_ref().map_or(Ok(()), |id| write!(f, " ({id})"))
     }
 }
@@ -195,7 +206,9 @@ impl Importer {
                 Some(found) => comparison.conflicts.push(conflict(reason.unwrap_or(situation(job)), found)),
                 None if job.state() == State::Succeeded || row.origin.is_some() => {}
                 None if job.state() == State::Cancelled => {
-                    let is_lost = job.job.is_withdrawn();
+                    // One that was cancelled by hand before it ran is left out as its operator wished.
+                    let is_lost =
+                        job.job.detail.is_withdrawn() || (job.job.is_withdrawn() && job.job.standing.fence > 0);
                     comparison.conflicts.extend(is_lost.then(|| conflict(CANCELLED_WITH_IMPORT, Vec::new())));
                 }
                 None => {
@@ -211,7 +224,7 @@ impl Importer {
     }
 
     /// The digest that the ledger would keep of a payload.
-    pub(super) fn digest_of(&self, payload: &Json) -> Result<i64> {
+    pub(crate) fn digest_of(&self, payload: &Json) -> Result<i64> {
         let mut payload = payload.clone();
         self.ledger.encryption().encrypt_payload(&mut payload).map(|()| acta_core::value::digest(&payload))
     }
@@ -224,12 +237,6 @@ impl Importer {
         let found = differences(row, &self.readable(stored), &self.readable(&row.job.payload));
         let is_secret = self.ledger.encrypts() || is_encrypted(stored) || is_encrypted(&row.job.payload);
         (!found.is_empty()).then(|| if is_secret { Vec::new() } else { found })
-    }
-
-    /// Whether the row has the values of this payload, in the columns that both have.
-    pub(super) fn agrees(&self, row: Row<'_>, stored: &Json) -> bool {
-        let [stored, given] = [stored, &row.job.payload].map(|payload| Cells::of(&self.readable(payload)));
-        stored.0.keys().all(|column| !given.0.contains_key(column) || !differs(row, column, &stored, &given))
     }
 
     /// Lets the jobs of a cancelled import go on whose rows this file has sent again.

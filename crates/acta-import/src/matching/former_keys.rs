@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use acta::internal::Records;
 use acta::internal::sha256;
 use acta::ops::{Added, JobView};
-use acta_core::interface::RecordKind;
+use acta_core::interface::{JobQuery, RecordKind};
 use acta_core::value::envelope::is_encrypted;
 use acta_core::value::if_found;
 use acta_core::{Error, Identity, JobId, Json, Label, Result};
@@ -15,9 +15,10 @@ use super::candidates::Row;
 use super::changes::TAKE_AS_WRITTEN;
 use super::{ROWS_PER_READ, skipped};
 use crate::records::KEPT_MS;
+use crate::records::prints::has_made_way;
 use crate::records::table::{Cells, Tables, key_parts};
 use crate::spelling::{KeyIndex, are_alike, join_key};
-use crate::{ImportTable, Importer};
+use crate::{Import, ImportTable, Importer};
 
 /// By `moved`, the queue, and a digest of the job's id and the key.
 const MOVED: Records<MovedKey> = Records::of(RecordKind::Conflicts);
@@ -27,7 +28,7 @@ const MOVED: Records<MovedKey> = Records::of(RecordKind::Conflicts);
 pub(crate) struct MovedKey {
     key: Label,
     job: JobId,
-    /// That of the job's payload before the correction.
+    /// That of the job's payload before the correction. Only a server of release 0.5 reads it.
     digest: i64,
 }
 
@@ -99,7 +100,7 @@ impl Importer {
         Ok(history.into_iter().filter_map(|entry| entry.previous_payload).collect())
     }
 
-    /// The rows that still have the values from before a correction of their key. Others are new items.
+    /// The rows that have a key which a correction has taken from its job.
     pub(super) async fn corrected_since(
         &self,
         rows: &[(Row<'_>, &Label)],
@@ -119,7 +120,7 @@ impl Importer {
         }
         let (index, mut known) = (KeyIndex::new(by_key.keys().map(String::as_str)), Vec::new());
         let why = format!("its job's key was corrected; mend the row, or if this is another item, {TAKE_AS_WRITTEN}");
-        for MovedKey { key, job, digest } in all.iter().map(|stored| &stored.value) {
+        for MovedKey { key, job, .. } in all.iter().map(|stored| &stored.value) {
             let rows: Vec<_> = index.like(key.as_str()).into_iter().flat_map(|key| &by_key[key]).collect();
             if rows.is_empty() {
                 continue;
@@ -128,14 +129,46 @@ impl Importer {
             if self.ledger.jobs().by_ids(&[job], false).await?.values().any(|job| job.job.detail.is_withdrawn()) {
                 continue;
             }
-            let former = self.former_payloads(job).await?;
-            for row in rows {
-                if former.iter().any(|was| self.agrees(*row, was)) || *digest == self.digest_of(&row.job.payload)? {
-                    known.push((row.index, skipped(job, None, &why)));
-                }
-            }
+            known.extend(rows.into_iter().map(|row| (row.index, skipped(job, None, &why))));
         }
         Ok(known)
+    }
+
+    /// The rows for which an earlier import has added a job without a key.
+    pub(super) async fn added_without_key(
+        &self,
+        rows: &[(Row<'_>, &Label)],
+        table: Option<&ImportTable>,
+    ) -> Result<Vec<(usize, Added)>> {
+        let mut earlier = self.latest_imports().await?;
+        earlier.retain(Import::has_keyless_rows);
+        let Some(table) = table.filter(|_| !earlier.is_empty() && !rows.is_empty()) else { return Ok(Vec::new()) };
+        let mut by_key = HashMap::<_, Vec<_>>::new();
+        for (row, key) in rows {
+            by_key.entry(key.as_str()).or_default().push(row.index);
+        }
+        let (index, mut known) = (KeyIndex::new(by_key.keys().copied()), BTreeMap::new());
+        let mut visit = |job: JobView| {
+            let key = Cells::of(&self.readable(job.payload())).key(&table.key_columns).and_then(Result::ok);
+            let Some(key) = key.filter(|_| job.job.identity.key.is_none() && !has_made_way(&job)) else {
+                return Ok(());
+            };
+            // Several jobs may have the key. The one with the same spelling is the row's own.
+            for like in index.like(key.as_str()) {
+                for row in by_key[like]
+                    .iter()
+                    .filter(|row| like == key.as_str() || !known.contains_key(*row))
+                    .collect::<Vec<_>>()
+                {
+                    known.insert(*row, skipped(job.id(), None, "it was added earlier without a key"));
+                }
+            }
+            Ok(())
+        };
+        for import in earlier.iter().rev() {
+            self.ledger.jobs().for_each(JobQuery::new().import(import.id.as_str()), &mut visit).await?;
+        }
+        Ok(known.into_iter().collect())
     }
 
     /// The columns from which the queue's jobs may have their keys, and whether an import has recorded that. Without a

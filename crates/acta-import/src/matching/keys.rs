@@ -67,6 +67,7 @@ impl Importer {
             known.insert(row.index, skipped(&holder.id, None, &respelt));
             false
         });
+        known.extend(self.added_without_key(&rows, table).await?);
         known.extend(self.corrected_since(&rows, table).await?);
         let new = rows.iter().chain(&exact).map(|(row, key)| Item::of(*row, key));
         for (index, id, why) in self.under_other_columns(&new.collect::<Vec<_>>(), table).await? {

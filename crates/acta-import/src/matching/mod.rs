@@ -16,8 +16,9 @@ use acta::internal::text::CountExt;
 use acta::ops::{Added, BATCH, JobView, RestartPlan};
 use acta_core::interface::{Amendment, Restart};
 use acta_core::model::MAX_BYTES_PER_CALL;
-use acta_core::{Error, JobId, Label, Result, State, Timestamp};
+use acta_core::{Error, Identity, JobId, Label, Result, State, Timestamp};
 
+use crate::correcting::needs_free_key;
 use crate::spelling::is_respelling;
 use crate::{AddOutcome, ImportRequest, Importer};
 use candidates::{Candidates, Row, dedup_key};
@@ -64,8 +65,11 @@ pub(crate) struct Target {
     failed_at: Option<Timestamp>,
     /// The job's key, if the row has one.
     key: Option<Label>,
-    /// The job's new key, if the row corrects the columns that gave it. The old one is given if it was unique.
-    new_key: Option<(Label, Option<MovedKey>)>,
+    /// The job as it is stored.
+    stored: Box<Identity>,
+    is_cancelled: bool,
+    /// The job's new key, if the row corrects the columns that give it.
+    new_key: Option<Label>,
     pub(crate) correction: Correction,
     /// What becomes of the saved steps, if they have used a payload that changes.
     steps: Option<Box<(Restart, RestartPlan)>>,
@@ -145,6 +149,10 @@ impl Candidates {
         }
     }
 
+    fn obstacle(&self, job: &JobView) -> Option<&'static str> {
+        obstacle(job).filter(|_| !self.undone.contains_key(job.id()) || job.handled().is_some())
+    }
+
     fn with_key(&self, key: Option<&Label>) -> &[JobView] {
         key.and_then(|key| self.by_key.get(key)).map_or(&[], Vec::as_slice)
     }
@@ -162,27 +170,40 @@ impl Candidates {
         };
         let key_after = |payload| self.tables.key_after(&job.job.identity, payload);
         let is_corrected = |given: &Label| key_after(&row.job.payload).is_ok_and(|key| key.as_ref() == Some(given));
-        if !row.job.key.as_ref().is_none_or(|given| is_own(given) || is_corrected(given)) {
+        let before = self.undone.get(id);
+        let had_key =
+            |given: &Label| before.is_some_and(|before| key_after(before).is_ok_and(|key| key.as_ref() == Some(given)));
+        if !row.job.key.as_ref().is_none_or(|given| is_own(given) || is_corrected(given) || had_key(given)) {
             let why = "its key is not that of the job with its id; restore the key, or clear the id to match by key";
             return skip(None, why);
-        } else if let Some(obstacle) = obstacle(job) {
+        } else if let Some(obstacle) = self.obstacle(job) {
             return skip(state, &format!("its job {obstacle}"));
-        } else if finished_at.is_some() && *finished_at != job_state.finished_at {
+        } else if finished_at.is_some() && *finished_at != job_state.finished_at && before.is_none() {
             return skip(state, "its job has run again since the export; export it again, or clear finishedAt");
         } else if let Some(obstacle) = self.with_key(key).iter().filter(|other| is_rival(other)).find_map(obstacle) {
             return skip(state, &format!("another job with its key {obstacle}; clear the key to restart it anyway"));
         }
-        let correction = match Correction::new(job, row, self.schema.as_ref()) {
+        let correction = match Correction::new(job, before.unwrap_or(job.payload()), row, self.schema.as_ref()) {
             Ok(correction) => correction,
             Err(why) => return skip(state, &why),
         };
-        let (old_key, moved) = (&job.job.identity.key, || MovedKey::of(&job.job.identity));
         let new_key = match self.tables.key_after(&job.job.identity, &correction.payload) {
-            Ok(new_key) => new_key.filter(|key| Some(key) != old_key.as_ref()).map(|key| (key, moved())),
+            Ok(new_key) => new_key.filter(|key| Some(key) != job.job.identity.key.as_ref()),
             Err(error) => return skip(state, &error.to_string()),
         };
         let (fence, failed_at) = (job_state.fence, job_state.finished_at);
-        Fate::Replaces(Target { id: id.clone(), fence, failed_at, key: key.cloned(), new_key, correction, steps: None })
+        let (stored, is_cancelled) = (Box::new(job.job.identity.clone()), job.state() == State::Cancelled);
+        Fate::Replaces(Target {
+            id: id.clone(),
+            fence,
+            failed_at,
+            key: key.cloned(),
+            stored,
+            is_cancelled,
+            new_key,
+            correction,
+            steps: None,
+        })
     }
 
     fn fate_by_key(&self, row: Row<'_>) -> Fate {
@@ -190,7 +211,7 @@ impl Candidates {
             self.with_key(row.job.key.as_ref()).iter().partition(|job| is_rival(job));
         let settled = rivals.iter().find(|job| obstacle(job).is_some());
         match (settled, &rivals[..], cancelled.first()) {
-            (Some(job), ..) | (None, [job], _) | (None, [], Some(job)) => match obstacle(job) {
+            (Some(job), ..) | (None, [job], _) | (None, [], Some(job)) => match self.obstacle(job) {
                 Some(obstacle) => Fate::Skipped(skipped(job.id(), Some(job.state()), format!("its job {obstacle}"))),
                 None => self.fate_by_id(row, &Exported::new(job.id().clone(), None)),
             },
@@ -249,8 +270,9 @@ impl Importer {
         }
         let (mut fates, mut ids, mut keys) = (Vec::with_capacity(rows.len()), HashSet::new(), HashSet::new());
         let (_, schema) = self.ledger.policy(&self.namespace).await?;
+        let mut undone = None;
         for some in rows.chunks(ROWS_PER_READ) {
-            let candidates = Candidates { schema: schema.clone(), ..self.candidates(some).await? };
+            let candidates = Candidates { schema: schema.clone(), ..self.candidates(some, &mut undone).await? };
             fates.extend(some.iter().map(|row| if_known(row).unwrap_or_else(|| candidates.fate(*row))));
         }
         self.skip_taken_keys(&mut fates).await?;
@@ -277,7 +299,7 @@ impl Importer {
     /// Skips the rows that would give their jobs the keys of others.
     async fn skip_taken_keys(&self, fates: &mut [Fate]) -> Result<()> {
         let moves = fates.iter().filter_map(|fate| match fate {
-            Fate::Replaces(Target { id, new_key: Some((key, Some(_))), correction, .. }) => {
+            Fate::Replaces(Target { id, new_key: Some(key), stored, correction, .. }) if needs_free_key(stored) => {
                 Some(KeyedJob { id, key, payload: &correction.payload })
             }
             _ => None,
@@ -302,7 +324,7 @@ impl Importer {
         };
         let (mut items, mut new, mut corrections, mut warnings) =
             (Vec::new(), Vec::new(), Vec::new(), warnings(&fates));
-        let mut existing = HashMap::<String, JobId>::new();
+        let (mut existing, mut cancelled) = (HashMap::<String, JobId>::new(), Vec::new());
         for (index, (mut job, fate)) in request.jobs.into_iter().zip(fates).enumerate() {
             // If a row is not added, replace uses of its `ref` with the id of its existing job.
             for name in &mut job.attributes.after {
@@ -319,19 +341,43 @@ impl Importer {
                     let why = "its job has run again since this request was first sent";
                     items.push((index, skipped(&id, Some(State::Failed), why)));
                 }
-                Fate::Replaces(Target { id, fence, correction, new_key, steps, .. }) => {
+                Fate::Replaces(Target { id, fence, correction, new_key, steps, stored, is_cancelled, .. }) => {
+                    self.prepare_correction(&stored, &correction.payload, new_key.is_some()).await?;
                     let mut restart = steps.map_or_default(|steps| steps.0).at_fence(Some(fence));
-                    restart.payload = Some(correction.payload);
-                    if let Some((_, Some(moved))) = &new_key {
-                        self.remember_move(moved).await?;
-                    }
-                    restart.key = new_key.map(|(key, _)| key);
+                    (restart.payload, restart.key) = (Some(correction.payload), new_key);
+                    cancelled.extend(is_cancelled.then(|| id.clone()));
                     corrections.push((index, id, restart));
                 }
                 Fate::Skipped(item) => items.push((index, item)),
             }
         }
-        let mut rest = &corrections[..];
+        if !cancelled.is_empty() {
+            self.reinstate(&Vec::from_iter(&cancelled)).await?;
+        }
+        items.extend(self.restart_corrected(&corrections, &mut warnings).await?);
+        if !new.is_empty() {
+            let (indexes, jobs): (Vec<_>, _) = new.into_iter().unzip();
+            let mut rest = ImportRequest::new(jobs);
+            rest.key_and_digest = request.key_and_digest;
+            let added = self.add_new(rest.into_plain()).await;
+            let added = added.map_err(|error| match error {
+                Error::At { index, source } => source.at(indexes[index]),
+                error => error,
+            })?;
+            items.extend(indexes.into_iter().zip(added.items));
+            warnings.extend(added.warnings);
+        }
+        items.sort_by_key(|(index, _)| *index);
+        Ok(AddOutcome::new(items.into_iter().map(|(_, item)| item).collect(), warnings))
+    }
+
+    /// Returns the result of each correction with the index of its row.
+    async fn restart_corrected(
+        &self,
+        corrections: &[(usize, JobId, Restart)],
+        warnings: &mut Vec<String>,
+    ) -> Result<Vec<(usize, Added)>> {
+        let (mut rest, mut items) = (corrections, Vec::new());
         while !rest.is_empty() {
             let mut bytes = 0;
             let fitting = rest.iter().take(BATCH).take_while(|(_, _, restart)| {
@@ -357,19 +403,11 @@ impl Importer {
         let restarted: Vec<_> =
             items.iter().filter(|(_, item)| item.replaced).map(|(_, item)| item.id.clone()).collect();
         warnings.extend(self.ledger.jobs().retry_hint(&restarted).await);
-        if !new.is_empty() {
-            let (indexes, jobs): (Vec<_>, _) = new.into_iter().unzip();
-            let mut rest = ImportRequest::new(jobs);
-            rest.key_and_digest = request.key_and_digest;
-            let added = self.add_new(rest.into_plain()).await;
-            let added = added.map_err(|error| match error {
-                Error::At { index, source } => source.at(indexes[index]),
-                error => error,
-            })?;
-            items.extend(indexes.into_iter().zip(added.items));
-            warnings.extend(added.warnings);
-        }
-        items.sort_by_key(|(index, _)| *index);
-        Ok(AddOutcome::new(items.into_iter().map(|(_, item)| item).collect(), warnings))
+        let given = corrections.iter().zip(&items).filter(|(_, (_, item))| item.replaced);
+        self.finish_corrections(
+            given.filter_map(|((_, id, restart), _)| Some((id, restart.payload.as_ref()?))).collect(),
+        )
+        .await;
+        Ok(items)
     }
 }

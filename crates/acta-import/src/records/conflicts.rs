@@ -1,18 +1,22 @@
 //! The conflicts that imports have had, from when they are found until someone marks them as handled.
 
+use std::collections::HashMap;
+
 use acta::Ledger;
 use acta::internal::Records;
 use acta::internal::grants::Right;
-use acta::internal::text::CountExt;
+use acta::internal::text::{CountExt, TextExt};
 use acta::ops::{Alert, AlertKind, BATCH, QueueSummary};
 use acta_core::interface::RecordKind;
 use acta_core::model::mark_handled;
-use acta_core::{Label, Name, Namespace, Result};
+use acta_core::{JobId, Json, Label, Name, Namespace, Result};
 use serde::{Deserialize, Serialize};
 
-use super::{Import, KEPT_MS};
+use super::table::Cells;
+use super::{IMPORTS, Import, KEPT_MS};
 use crate::remote::perform;
-use crate::{Conflict, ImportOps};
+use crate::spelling::values_by_notation;
+use crate::{Conflict, Difference, ImportOps, Importer};
 
 /// By `rows`, the queue, the import and a number.
 const PAGES: Records<Vec<Conflict>> = Records::of(RecordKind::Conflicts);
@@ -36,9 +40,9 @@ fn pages_of(import: &Import) -> String {
 }
 
 impl Import {
-    /// Whether it has conflicts, and was neither cancelled nor marked as handled.
+    /// Whether it has unresolved conflicts, and was neither cancelled nor marked as handled.
     pub fn has_open_conflicts(&self) -> bool {
-        self.conflicts > 0 && self.handled.is_none() && self.cancelled_at.is_none()
+        self.conflicts > self.resolved && self.handled.is_none() && self.cancelled_at.is_none()
     }
 
     fn open_key(&self) -> String {
@@ -56,15 +60,82 @@ impl Import {
             PAGES.put(ledger, &format!("{}{first:05}", pages_of(self)), None, &page.to_vec(), expires_at).await?;
         }
         self.conflicts += conflicts.len() as u64;
+        self.update_alert(ledger).await
+    }
+
+    async fn update_alert(&self, ledger: &Ledger) -> Result<()> {
+        if self.conflicts == self.resolved {
+            return self.end_alert(ledger).await;
+        }
         let (import, queue, file) = (self.id.clone(), self.queue.clone(), self.file.clone());
         let read = OPEN.get(ledger, &self.open_key()).await?.map(|stored| stored.version);
-        let open = OpenConflicts { import, queue, file, count: self.conflicts };
-        OPEN.put(ledger, &self.open_key(), read, &open, expires_at).await.map(drop)
+        let open = OpenConflicts { import, queue, file, count: self.conflicts - self.resolved };
+        OPEN.put(ledger, &self.open_key(), read, &open, self.sent_at.plus_ms(KEPT_MS)).await.map(drop)
     }
 
     pub(super) async fn end_alert(&self, ledger: &Ledger) -> Result<()> {
         while let Some(stored) = OPEN.get(ledger, &self.open_key()).await? {
             OPEN.remove(ledger, &stored.key, stored.version).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Conflict {
+    fn is_resolved_by(&self, payload: &Json) -> bool {
+        let cells = Cells::of(payload);
+        let has_value = |Difference { column, in_file, .. }: &Difference| {
+            let value = cells.text(column).excerpt();
+            value == *in_file || values_by_notation(&value) == values_by_notation(in_file)
+        };
+        !self.differences.is_empty() && self.differences.iter().all(has_value)
+    }
+}
+
+impl Importer {
+    async fn with_open_conflicts(&self) -> Result<Vec<Import>> {
+        let mut imports = Vec::new();
+        for open in OPEN.all(&self.ledger, &format!("open {} ", self.namespace)).await? {
+            imports.extend(IMPORTS.get(&self.ledger, open.value.import.as_str()).await?.map(|stored| stored.value));
+        }
+        Ok(imports)
+    }
+
+    /// Ends the conflicts of earlier imports of the same table. The new import records those that remain.
+    pub(super) async fn supersede_conflicts(&self, new: &Import) -> Result<()> {
+        let sheet = |import: &Import| import.table.as_ref().and_then(|table| table.sheet.clone());
+        for earlier in self.with_open_conflicts().await? {
+            if (&earlier.sha256, earlier.rows, sheet(&earlier)) == (&new.sha256, new.rows, sheet(new)) {
+                let mark = mark_handled(new.sent_at, new.actor.clone(), Some("the file was imported again".into()));
+                Import::change(&self.ledger, &earlier.id, |import| _ = import.handled.get_or_insert(mark.clone()))
+                    .await?;
+                earlier.end_alert(&self.ledger).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the conflicts whose jobs have just been given these payloads, if those have the values of their rows.
+    pub(crate) async fn resolve_conflicts(&self, payloads: &HashMap<&JobId, &Json>) -> Result<()> {
+        for import in self.with_open_conflicts().await? {
+            let mut count = 0;
+            for mut page in PAGES.all(&self.ledger, &pages_of(&import)).await? {
+                let mut resolved = 0;
+                for conflict in page.value.iter_mut().filter(|conflict| !conflict.resolved) {
+                    let payload = conflict.job.as_ref().and_then(|job| payloads.get(job));
+                    conflict.resolved = payload.is_some_and(|payload| conflict.is_resolved_by(payload));
+                    resolved += u64::from(conflict.resolved);
+                }
+                if resolved > 0
+                    && PAGES.put(&self.ledger, &page.key, Some(page.version), &page.value, page.expires_at).await?
+                {
+                    count += resolved;
+                }
+            }
+            if count > 0 {
+                let import = Import::change(&self.ledger, &import.id, |import| import.resolved += count).await?;
+                import.update_alert(&self.ledger).await?;
+            }
         }
         Ok(())
     }

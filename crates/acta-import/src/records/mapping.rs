@@ -7,10 +7,11 @@ use acta_core::model::bounded;
 use acta_core::{Error, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::remote::perform;
-use crate::{ImportOps, Importer};
+use crate::remote::{or_none, perform};
+use crate::{ImportOps, ImportTable, Importer};
 
 const MAPPINGS: Records<ImportMapping> = Records::of(RecordKind::Mapping);
+const MAX_TABLES: usize = 100;
 const MAX_BYTES: usize = 64 << 10;
 
 /// The import options that depend on the columns of a table, rather than on how one file was saved.
@@ -34,12 +35,9 @@ pub struct ImportMapping {
     /// The job name of items that have none.
     #[schema(required)]
     pub job_name: Option<String>,
-    /// Skip items whose key is taken.
+    /// Whether it has key columns, which make keys unique.
     #[schema(required)]
     pub unique: bool,
-    /// Leave out the rows that are totals.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub skip_totals: bool,
 }
 
 impl ImportMapping {
@@ -61,6 +59,11 @@ impl Importer {
         perform(&self.ledger).mapping(self.namespace.clone()).await
     }
 
+    /// The different tables of the imports that were not cancelled, newest first.
+    pub async fn earlier_tables(&self) -> Result<Vec<ImportTable>> {
+        or_none(perform(&self.ledger).tables(self.namespace.clone()).await)
+    }
+
     /// Keeps a mapping for later imports. Of two concurrent calls, one takes effect.
     pub async fn remember_mapping(&self, mapping: &ImportMapping) -> Result<()> {
         perform(&self.ledger).remember_mapping(self.namespace.clone(), mapping.clone()).await
@@ -71,6 +74,17 @@ impl ImportOps<'_> {
     pub(crate) async fn mapping(&self, queue: Namespace) -> Result<Option<ImportMapping>> {
         self.rights.require(Right::Add, Scope::Queue(&queue))?;
         Ok(MAPPINGS.get(&self.ledger, &queue.path()).await?.map(|stored| stored.value))
+    }
+
+    pub(crate) async fn tables(&self, queue: Namespace) -> Result<Vec<ImportTable>> {
+        let imports = self.queue(Right::Add, &queue)?.latest_imports().await?.into_iter();
+        let mut tables = Vec::new();
+        for table in imports.filter(|import| import.cancelled_at.is_none()).filter_map(|import| import.table) {
+            if tables.len() < MAX_TABLES && !tables.contains(&table) {
+                tables.push(table);
+            }
+        }
+        Ok(tables)
     }
 
     /// Whether the caller may store a queue's mapping. A producer may do so only if the queue has none.

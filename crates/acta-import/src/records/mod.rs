@@ -6,6 +6,7 @@ pub(crate) mod conflicts;
 mod counting;
 pub(crate) mod mapping;
 mod naming;
+pub(crate) mod prints;
 mod recording;
 pub(crate) mod table;
 pub(crate) mod ties;
@@ -70,6 +71,9 @@ pub struct Import {
     pub rows: u64,
     /// How many of them became new jobs.
     pub added: u64,
+    /// How many of its items have no unique key.
+    #[serde(default)]
+    pub keyless: u64,
     /// How many corrected a failed job. That job stays part of the import that added it.
     pub replaced: u64,
     /// The imports of the jobs that it corrected.
@@ -88,7 +92,10 @@ pub struct Import {
     /// How many of the items that were left out differ from their jobs; see [`Imports::conflicts`].
     #[serde(default)]
     pub conflicts: u64,
-    /// Who has dealt with those.
+    /// How many of those no longer differ, because their jobs were corrected.
+    #[serde(default)]
+    pub resolved: u64,
+    /// Who has dealt with the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handled: Option<Handled>,
     /// When it was first cancelled.
@@ -165,6 +172,18 @@ impl Import {
         query.until = Some(query.until.map_or(until, |own| own.min(until)));
     }
 
+    async fn change(ledger: &Ledger, id: &Name, change: impl Fn(&mut Self)) -> Result<Self> {
+        loop {
+            let stored = IMPORTS.get(ledger, id.as_str()).await?;
+            let Stored { value: mut import, version, .. } =
+                stored.ok_or_else(|| Error::not_found("import", id.as_str()))?;
+            change(&mut import);
+            if import.save(ledger, Some(version)).await? {
+                return Ok(import);
+            }
+        }
+    }
+
     async fn save(&self, ledger: &Ledger, read: Option<Json>) -> Result<bool> {
         let expires_at = self.finished_at.unwrap_or(self.counted_at).plus_ms(KEPT_MS);
         IMPORTS.put(ledger, self.id.as_str(), read, self, expires_at).await
@@ -180,8 +199,7 @@ impl Imports {
         Self(ledger.clone())
     }
 
-    /// The imports of one queue or of all, newest first, among the ledger's latest 1,000. Those that had only conflicts
-    /// are left out; their alert names them.
+    /// The imports of one queue or of all, newest first, among the ledger's latest 1,000.
     pub async fn list(&self, queue: Option<&Namespace>, limit: usize) -> Result<Vec<Import>> {
         perform(&self.0).imports(queue.cloned(), limit).await
     }
@@ -214,7 +232,7 @@ impl Imports {
     /// or import.
     ///
     /// The cancelled jobs give up their keys, so that the right file can be imported. Those that have saved steps, or
-    /// that ran before an earlier cancellation, keep them.
+    /// that were cancelled by hand, keep them.
     pub async fn cancel(&self, id: &str) -> Result<BulkOutcome> {
         perform(&self.0).cancel_import(id.into()).await
     }
@@ -230,13 +248,7 @@ impl Importer {
 
 impl ImportOps<'_> {
     async fn change_import(&self, id: &str, change: impl Fn(&mut Import)) -> Result<Import> {
-        loop {
-            let Stored { value: mut import, version, .. } = self.stored_import(id, Right::Operate).await?;
-            change(&mut import);
-            if import.save(&self.ledger, Some(version)).await? {
-                return Ok(import);
-            }
-        }
+        Import::change(&self.ledger, &self.stored_import(id, Right::Operate).await?.value.id, change).await
     }
 
     async fn stored_import(&self, id: &str, right: Right) -> Result<Stored<Import>> {
@@ -258,24 +270,10 @@ impl ImportOps<'_> {
 
     /// [`Imports::list`] for the caller.
     pub async fn imports(&self, only: Option<Namespace>, limit: usize) -> Result<Vec<Import>> {
-        self.imports_where(only, limit, |import| !import.has_only_conflicts()).await
-    }
-
-    /// Like [`ImportOps::imports`], with those that had only conflicts.
-    pub async fn all_imports(&self, only: Option<Namespace>, limit: usize) -> Result<Vec<Import>> {
-        self.imports_where(only, limit, |_| true).await
-    }
-
-    async fn imports_where(
-        &self,
-        only: Option<Namespace>,
-        limit: usize,
-        keep: fn(&Import) -> bool,
-    ) -> Result<Vec<Import>> {
         only.iter().try_for_each(|queue| self.queue(Right::Read, queue).map(drop))?;
         let (mut latest, mut imports) = (IMPORTS.last(&self.ledger, None, BATCH).await?, Vec::new());
         latest.retain(|Stored { value, .. }| {
-            keep(value) && self.rights.sees(&value.queue) && only.iter().all(|queue| *queue == value.queue)
+            self.rights.sees(&value.queue) && only.iter().all(|queue| *queue == value.queue)
         });
         let (start, mut unfinished) = (Instant::now(), 0);
         for stored in latest.into_iter().take(limit) {
@@ -290,11 +288,6 @@ impl ImportOps<'_> {
     /// [`Imports::cancel`] for the caller.
     pub async fn cancel_import(&self, id: String) -> Result<BulkOutcome> {
         let (import, jobs) = (self.stored_import(&id, Right::Operate).await?.value, self.ledger.jobs());
-        if let Some(original) = import.corrects.first().filter(|_| import.added == 0) {
-            return Err(Error::conflict(format!(
-                "{id} has only corrected items; cancel their import, {original}, instead"
-            )));
-        }
         let now = self.ledger.clock().now();
         self.change_import(&id, |import| _ = import.cancelled_at.get_or_insert(now)).await?;
         import.end_alert(&self.ledger).await?;
@@ -309,8 +302,9 @@ impl ImportOps<'_> {
             }
             Ok(())
         };
-        let own = ties.own_jobs(&import.id);
-        jobs.by_ids(&Vec::from_iter(&own), false).await?.into_values().try_for_each(&mut note)?;
+        let own = jobs.by_ids(&Vec::from_iter(&ties.own_jobs(&import.id)), false).await?;
+        let running = own.values().filter(|job| job.state().is_held()).count();
+        own.into_values().try_for_each(&mut note)?;
         jobs.for_each(query, note).await?;
         // First, because a repeat after a crash would no longer find these jobs live.
         self.break_ties(&import, ties, &keys).await?;
@@ -321,7 +315,7 @@ impl ImportOps<'_> {
         self.ledger.audit(format!("cancel {count} of import {id} ({}) in {:#}", import.file, import.queue)).await;
         // Most of the jobs that refused have finished meanwhile.
         let remaining = self.recount(self.stored_import(&id, Right::Operate).await?).await?.counts.remaining;
-        outcome.refused = usize::try_from(remaining).unwrap_or(usize::MAX);
+        outcome.refused = usize::try_from(remaining).unwrap_or(usize::MAX).saturating_add(running);
         outcome.refusals.retain(|(_, error)| !matches!(error, Error::Refused { state, .. } if state.is_final()));
         Ok(outcome)
     }

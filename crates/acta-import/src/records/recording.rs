@@ -9,7 +9,7 @@ use acta::internal::random_hex;
 use acta::internal::text::TimeExt;
 use acta::ops::Added;
 use acta_core::interface::RecordKind;
-use acta_core::model::set_import;
+use acta_core::model::{JobSpec, set_import};
 use acta_core::{Error, Label, Name, Namespace, Result};
 
 use super::ties::Tie;
@@ -100,6 +100,7 @@ impl Importer {
             has_unnamed: false,
             rows: 0,
             added: 0,
+            keyless: 0,
             replaced: 0,
             corrects: Vec::new(),
             counts: ImportCounts::default(),
@@ -107,6 +108,7 @@ impl Importer {
             expected_at: None,
             finished_at: None,
             conflicts: 0,
+            resolved: 0,
             handled: None,
             cancelled_at: None,
             table: file.table.clone(),
@@ -165,6 +167,9 @@ impl ImportOps<'_> {
         }
         (import.has_unnamed, import.job_name) = (needs_name && name.is_none(), name);
         import.rows = request.jobs.len() as u64;
+        let config = queue.config().await?;
+        let is_keyless = |job: &&JobSpec| job.dedup.is_none() && !(config.unique_keys && job.key.is_some());
+        import.keyless = request.jobs.iter().filter(is_keyless).count() as u64;
         let earlier = self.earlier_import(&import.queue, &import.sha256).await?;
         import.save(&self.ledger, None).await?;
         if earlier.is_none() {
@@ -172,10 +177,10 @@ impl ImportOps<'_> {
         }
         let corrects = request.origins.is_some();
         let lines = request.file.as_ref().map_or_default(SourceFile::lines);
-        let (mut outcome, mut comparison) = match queue.add_file(request).await {
+        let (mut outcome, mut comparison) = match queue.add_file(&import, request).await {
             Err(error) if !error.is_outcome_unknown() => {
                 // If this fails too, the first error says why.
-                let _ = self.forget_import(&id).await;
+                let _ = self.forget_import(&import).await;
                 return Err(error);
             }
             outcome => outcome?,
@@ -188,6 +193,9 @@ impl ImportOps<'_> {
         let are_recorded = is_repeat && earlier.as_ref().is_some_and(|earlier| earlier.conflicts > 0);
         let conflicts = if are_recorded { &[][..] } else { &outcome.conflicts };
         // The jobs are added, so a failure here must not fail the call. The next count repairs the record.
+        if !is_repeat && let Err(error) = queue.supersede_conflicts(&import).await {
+            warnings.push(format!("the conflicts of an earlier import of this file stay open: {error}"));
+        }
         match self.complete(import, &outcome.items, conflicts, if is_repeat { &[] } else { &ties }, corrects).await {
             Ok(import) => outcome.import = import,
             Err(error) => warnings.push(format!("the import {id} was not recorded in full: {error}")),
@@ -213,11 +221,11 @@ impl ImportOps<'_> {
         }
     }
 
-    async fn forget_import(&self, id: &Name) -> Result<()> {
+    async fn forget_import(&self, import @ Import { id, .. }: &Import) -> Result<()> {
         while let Some(stored) = IMPORTS.get(&self.ledger, id.as_str()).await? {
             IMPORTS.remove(&self.ledger, id.as_str(), stored.version).await?;
         }
-        Ok(())
+        Importer::new(&self.ledger, &import.queue).forget_prints(import).await
     }
 
     /// Records what the file has done. An import that has done nothing is forgotten.
@@ -236,7 +244,7 @@ impl ImportOps<'_> {
         import.keep_conflicts(&self.ledger, conflicts).await?;
         import.keep_ties(&self.ledger, ties).await?;
         if import.has_done_nothing() {
-            return self.forget_import(&import.id).await.map(|()| None);
+            return self.forget_import(&import).await.map(|()| None);
         }
         let (jobs, last) = (self.ledger.jobs(), Vec::from_iter(created.next_back().map(|item| &item.id)));
         import.added_at = jobs.by_ids(&last, false).await?.into_values().next().map(|job| job.job.identity.created_at);

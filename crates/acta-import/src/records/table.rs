@@ -1,6 +1,6 @@
 //! What an import has learnt about its table. Later corrections of its rows go by that.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use acta::Ledger;
 use acta_core::{Error, Identity, Json, Label, Name, Result};
@@ -27,6 +27,26 @@ pub struct ImportTable {
     /// The zone of times that have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timezone: Option<String>,
+    /// The sheet of a workbook, if one was chosen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sheet: Option<String>,
+    /// The answers that also hold for later files of the same layout.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub layout: Option<Layout>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Layout {
+    /// The digests of the first row below the titles, and of the header.
+    pub(crate) start: String,
+    pub(crate) header: String,
+    /// How many rows the header has.
+    pub(crate) height: u8,
+    /// For each heading that could be data, whether it sets a field.
+    pub(crate) fields: BTreeMap<String, bool>,
+    pub(crate) skips_sections: bool,
 }
 
 /// The members of a payload, as the cells of a row.
@@ -36,6 +56,12 @@ impl Cells {
     /// A payload that is not an object is one cell without a name.
     pub(crate) fn of(payload: &Json) -> Self {
         Self(serde_json::from_str(payload.as_str()).unwrap_or_else(|_| [(String::new(), payload.clone())].into()))
+    }
+
+    /// The key that these columns give, unless they are all empty.
+    pub(crate) fn key(&self, columns: &[String]) -> Option<Result<Label>> {
+        let parts: Vec<_> = columns.iter().map(|column| self.text(column).trim().to_owned()).collect();
+        parts.iter().any(|part| !part.is_empty()).then(|| Label::new("key", &join_key(&parts)))
     }
 
     /// A null or a missing member is an empty cell.
@@ -56,8 +82,7 @@ pub(crate) struct Tables(HashMap<Name, ImportTable>);
 
 impl Tables {
     pub(crate) async fn of<'j>(ledger: &Ledger, jobs: impl Iterator<Item = &'j Identity>) -> Result<Self> {
-        let keyed = jobs.filter(|job| job.key.is_some());
-        let examples: HashMap<_, _> = keyed.filter_map(|job| Some((job.attributes.import()?, job))).collect();
+        let examples: HashMap<_, _> = jobs.filter_map(|job| Some((job.attributes.import()?, job))).collect();
         let mut tables = HashMap::new();
         for (id, job) in examples {
             tables.extend(Imports::of(ledger).of_job(job).await?.and_then(|import| Some((id.clone(), import.table?))));
@@ -71,10 +96,11 @@ impl Tables {
 
     /// Without a table, as from release 0.4, it is the only column that has the key as its value.
     fn key_columns(&self, job: &Identity) -> Vec<String> {
-        let Some((import, key)) = job.attributes.import().zip(job.key.as_ref()) else { return Vec::new() };
+        let Some(import) = job.attributes.import() else { return Vec::new() };
         if let Some(table) = self.0.get(import) {
             return table.key_columns.clone();
         }
+        let Some(key) = &job.key else { return Vec::new() };
         let cells = Cells::of(&job.payload);
         let equal = cells.0.keys().filter(|column| !column.is_empty() && cells.text(column).trim() == key.as_str());
         Some(equal.cloned().collect::<Vec<_>>()).filter(|columns| columns.len() == 1).unwrap_or_default()
@@ -83,7 +109,8 @@ impl Tables {
     /// The key of an imported row once it has this payload, if columns give its key. The parts whose cells stay the
     /// same keep their spelling, which a schema may have changed in the payload.
     pub(crate) fn key_after(&self, job: &Identity, payload: &Json) -> Result<Option<Label>> {
-        let (columns, Some(key)) = (self.key_columns(job), &job.key) else { return Ok(None) };
+        let columns = self.key_columns(job);
+        let Some(key) = &job.key else { return Cells::of(payload).key(&columns).transpose() };
         let mut parts = key_parts(key, columns.len());
         if parts.len() != columns.len() {
             return Ok(None);

@@ -6,11 +6,11 @@ use acta::Ledger;
 use acta::internal::Records;
 use acta::internal::grants::Right;
 use acta_core::interface::RecordKind;
-use acta_core::{JobId, Label, Name, Namespace, Result};
+use acta_core::{JobId, Label, Name, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Import, KEPT_MS};
-use crate::{Conflict, ImportOps};
+use crate::{Conflict, ImportOps, Importer};
 
 /// By `ties`, the queue, the import and a number. An import that has done nothing has no other record, and is kept by
 /// its file's digest, so that sending a file again and again does not fill the ledger.
@@ -50,6 +50,19 @@ impl Ties {
             .filter(|tie| tie.is_own)
             .map(|tie| tie.job.clone())
             .collect()
+    }
+}
+
+impl Importer {
+    /// The jobs whose correction was cancelled, each with the time at which the first such file was sent.
+    pub(crate) async fn undone_corrections(&self) -> Result<HashMap<JobId, Timestamp>> {
+        let (ties, mut undone) = (Ties::read(&self.ledger, &self.namespace).await?, HashMap::new());
+        for import in self.latest_imports().await? {
+            if import.cancelled_at.is_some() && import.replaced > 0 {
+                undone.extend(ties.own_jobs(&import.id).into_iter().map(|job| (job, import.sent_at)));
+            }
+        }
+        Ok(undone)
     }
 }
 

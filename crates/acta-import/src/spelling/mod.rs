@@ -5,6 +5,8 @@ mod dates;
 mod keys;
 mod numbers;
 
+use std::borrow::Cow;
+
 pub use dates::{date_readings, depends_on_order};
 pub(crate) use keys::{KeyIndex, are_alike, split_key};
 pub use keys::{MAX_KEY_PARTS, join_key};
@@ -28,6 +30,29 @@ pub fn boolean(text: &str) -> Option<bool> {
 pub fn is_value(text: &str) -> bool {
     let bare = split_currency(text).map_or(text.into(), |(_, bare)| bare);
     !(numbers::normal_forms(&bare).is_empty() && dates::normal_forms(text).is_empty())
+}
+
+/// How many pairs there are of a decimal mark and an order of day and month.
+pub(crate) const NOTATIONS: usize = 4;
+
+/// What a cell means in each notation, as a text that its other spellings share.
+pub(crate) fn values_by_notation(cell: &str) -> [Cow<'_, str>; NOTATIONS] {
+    let text = unguarded(cell).trim();
+    let same = || [(); NOTATIONS].map(|()| Cow::Borrowed(text));
+    if !text.contains(|character: char| character.is_ascii_digit()) {
+        return boolean(text).map_or_else(same, |value| [(); NOTATIONS].map(|()| value.to_string().into()));
+    }
+    let both = |[one, other]: [Option<String>; 2]| Some([one.clone().or(other.clone())?, other.or(one)?]);
+    if let Some([point, comma]) = both(readings(text)) {
+        return [&point, &comma, &point, &comma].map(|number| plain_number(number).to_owned().into());
+    }
+    match both(date_readings(text, true)) {
+        Some([day_first, _]) if text.contains('.') => [(); NOTATIONS].map(|()| day_first.clone().into()),
+        Some([day_first, month_first]) => {
+            [&day_first, &day_first, &month_first, &month_first].map(|day| day.clone().into())
+        }
+        None => same(),
+    }
 }
 
 /// Whether `cell` is what a spreadsheet can make of the text `stored` without anyone editing it.

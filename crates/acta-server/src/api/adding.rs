@@ -1,6 +1,7 @@
 //! Adding items, from JSON or from a file.
 
 use std::borrow::Cow;
+use std::num::NonZeroU8;
 
 use acta_core::model::bounded;
 use acta_import::{AddOutcome, AddPreview, ImportMapping, ImportRequest};
@@ -27,9 +28,6 @@ use crate::app::{App, AppState};
 use crate::auth::{Access, Caller};
 use crate::extract::{IdempotencyKey, Params, Queue, Trace, Upload};
 use crate::problem::{Problem, Reply};
-
-/// How many items a preview shows.
-const PREVIEWED: usize = 20;
 
 pub(super) fn routes() -> Vec<Route> {
     let upload = |route: Route| {
@@ -75,7 +73,7 @@ struct NewItems {
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct ImportParams {
-    /// `FIELD=COLUMN`, such as `key=Reference`. May be repeated, and a key can have up to four columns.
+    /// `FIELD=COLUMN`, such as `key=Reference`. May be repeated, and a key can have up to four columns. `key=` says that there is none.
     #[serde(default)]
     map: Vec<String>,
     /// A column that is only payload. May be repeated.
@@ -85,6 +83,9 @@ struct ImportParams {
     delimiter: Option<String>,
     encoding: Option<String>,
     header_row: Option<u64>,
+    /// How many rows the header has.
+    #[schema(value_type = Option<u8>, minimum = 1)]
+    header_height: Option<NonZeroU8>,
     /// The last line above a footer.
     last_row: Option<u64>,
     /// The headings of a table that has none, separated by commas.
@@ -95,14 +96,20 @@ struct ImportParams {
     timezone: Option<String>,
     /// `point` or `comma`, for numbers such as `1.200` in a queue with a schema.
     decimal_mark: Option<String>,
-    /// Leave out the rows that are totals of other rows.
+    /// Rows to leave out: lines such as `4,7-9`, or all those of a question, such as `hidden`. May be repeated.
+    #[serde(default)]
+    skip: Vec<String>,
+    /// Rows to add although they are in doubt, named as for `skip`.
+    #[serde(default)]
+    take: Vec<String>,
+    /// The same as `skip=totals`: also leave out totals whose sums do not fit.
     skip_totals: Option<bool>,
     /// A column whose cells count even if they only respell a stored value or key. May be repeated.
     #[serde(default)]
     as_written: Vec<String>,
     /// The name under which the file is recorded as an import. JSON without one is not recorded.
     file_name: Option<String>,
-    /// Skip items whose key is taken.
+    /// Skip items whose key is taken. For a table, that is the default.
     unique: Option<bool>,
     /// The job name of items that have none.
     job_name: Option<String>,
@@ -121,7 +128,7 @@ struct Intent {
     /// With `replaceFailed`: such a job runs again from this step or wait.
     #[schema(value_type = Option<acta_core::Label>)]
     from_step: Option<acta_core::Label>,
-    /// Keep `map`, `keep`, `dateFormat`, `timezone`, `skipTotals`, `unique` and `jobName` for later files. Replacing the ones that the
+    /// Keep `map`, `keep`, `dateFormat`, `timezone` and `jobName` for later files. Replacing the ones that the
     /// queue has needs the right to operate.
     #[serde(default)]
     remember: bool,
@@ -149,10 +156,17 @@ impl Intent {
         Ok(intent)
     }
 
-    fn request(&self, imported: &mut Imported) -> Result<ImportRequest, Problem> {
+    /// Refuses a file while it has a question.
+    async fn request(
+        &self,
+        queue: &Importer,
+        imported: &mut Imported,
+        key_and_digest: Option<(String, String)>,
+    ) -> Result<ImportRequest, Problem> {
         let from_step = self.from_step.as_ref().map(acta_core::Label::as_str);
         let steps = super::actions::choose_steps(Restart::default(), self.keep_steps, from_step)?;
-        Ok(imported.request(self.replace_failed).with_steps(&steps))
+        let intent = file::Intent { replaces_failed: self.replace_failed, steps, key_and_digest };
+        imported.request(queue, &intent).await?.map_err(Problem::of_file)
     }
 }
 
@@ -162,10 +176,12 @@ struct PreviewedItems {
     count: usize,
     #[serde(flatten)]
     outcome: AddPreview,
-    /// The first 20.
+    /// The first 20 that are new, or correct a failed one.
     items: Vec<Preview>,
     /// The headings of a table.
     columns: Vec<String>,
+    /// Those that give the key.
+    key_columns: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     outline: Option<Outline>,
     /// Which columns became fields.
@@ -186,11 +202,9 @@ async fn add(
         (Importer::new(&caller.acting(&app, None)?, &namespace), Intent::take(&mut params, &caller, &namespace)?);
     let Sharing { shared } = params.take(&["shared"])?;
     let (mut imported, mapping) = read(&app, &queue, &intent, params, &upload, trace.into_defaults()).await?;
-    let mut request = intent.request(&mut imported)?.shared(shared);
-    if let Some(key) = key {
-        let digest = sha256(sha256(compared_part(&upload.bytes)) + uri.query().unwrap_or_default());
-        request = request.idempotent(&format!("{} {key}", caller.name()), &digest);
-    }
+    let digest = || sha256(sha256(compared_part(&upload.bytes)) + uri.query().unwrap_or_default());
+    let key_and_digest = key.map(|key| (format!("{} {key}", caller.name()), digest()));
+    let request = intent.request(&queue, &mut imported, key_and_digest).await?.shared(shared);
     let mut outcome = caller.imports(&app, None)?.add(&namespace, request).await?;
     if intent.remember && caller.imports(&app, None)?.may_remember_mapping(&namespace).await {
         outcome.warnings.extend(imported.remember(&queue, &mapping).await);
@@ -259,15 +273,17 @@ async fn preview(
 ) -> Reply<PreviewedItems> {
     let (queue, intent) = (Importer::new(&app.ledger, &namespace), Intent::take(&mut params, &caller, &namespace)?);
     let (mut imported, _) = read(&app, &queue, &intent, params, &upload, NewItem::default()).await?;
+    let key_columns = imported.table.as_ref().map_or_default(|table| table.key_columns.clone());
+    let request = intent.request(&queue, &mut imported, None).await?;
+    let mut outcome = caller.imports(&app, None)?.preview(&namespace, &request).await?;
     let (count, items) =
-        (imported.jobs.len(), imported.jobs.iter().take(PREVIEWED).cloned().map(Preview::from).collect());
-    let mut outcome = caller.imports(&app, None)?.preview(&namespace, &intent.request(&mut imported)?).await?;
+        (request.jobs().len(), outcome.shown.iter().map(|index| request.jobs()[*index].clone().into()).collect());
     let Imported { columns, outline, notes, warnings, .. } = imported;
     let warnings = joined(warnings, std::mem::take(&mut outcome.warnings));
     for skip in &mut outcome.skip_reasons {
         skip.reason = file::with_advice(std::mem::take(&mut skip.reason), Syntax::QueryParameters);
     }
-    Ok(Json(PreviewedItems { count, outcome, items, columns, outline, notes, warnings }))
+    Ok(Json(PreviewedItems { count, outcome, items, columns, key_columns, outline, notes, warnings }))
 }
 
 async fn mapping(State(app): AppState, Queue(queue): Queue) -> Reply<ImportMapping> {
@@ -286,18 +302,19 @@ async fn read(
     let family = queue.namespace().family();
     let for_files = params.names().filter(|name| !["unique", "jobName"].contains(name));
     let warnings: Vec<_> = for_files.map(|name| format!("ignored {name}: it applies only to files")).collect();
-    let [map, keep, as_written] = ["map", "keep", "asWritten"].map(|name| params.take_all(name));
-    let given = ImportParams { map, keep, as_written, ..params.parse()? };
+    let [map, keep, as_written, skip, take] =
+        ["map", "keep", "asWritten", "skip", "take"].map(|name| params.take_all(name));
+    let mut given = ImportParams { map, keep, as_written, skip, take, ..params.parse()? };
+    given.skip.extend((given.skip_totals == Some(true)).then(|| "totals".into()));
     let (defaults, now) = (NewItem { unique: given.unique, name: given.job_name, ..defaults }, app.now());
     let format = match upload.media_type.as_str() {
         "application/json" if !upload.bytes.trim_ascii_start().starts_with(b"[") => {
             let items: Vec<_> = upload.json::<NewItems>()?.items.into_iter().map(|item| item.or(&defaults)).collect();
             let job = |item: NewItem| item.into_job(now).and_then(|job| job.check(family, None).map(|()| job));
             let jobs = items.into_iter().enumerate().map(|(index, item)| job(item).map_err(|error| error.at(index)));
-            return Ok((
-                Imported { jobs: jobs.collect::<Result<_, _>>()?, warnings, ..Imported::default() },
-                ImportMapping::default(),
-            ));
+            let mut imported = Imported::of(jobs.collect::<Result<_, _>>()?);
+            imported.warnings = warnings;
+            return Ok((imported, ImportMapping::default()));
         }
         "application/json" | "application/jsonl" | "application/x-jsonlines" | JSONL => Some(Format::Jsonl),
         "text/csv" | "text/tab-separated-values" => Some(Format::Csv),
@@ -316,6 +333,7 @@ async fn read(
         delimiter: given.delimiter,
         encoding: given.encoding,
         header_row: given.header_row,
+        header_height: given.header_height.map(NonZeroU8::get),
         last_row: given.last_row,
         map: given.map,
         keep: given.keep,
@@ -324,24 +342,24 @@ async fn read(
         decimal_mark: given.decimal_mark,
         as_written: given.as_written,
         columns: given.columns.iter().flat_map(|list| list.split(',')).map(|name| name.trim().into()).collect(),
-        skips_totals: given.skip_totals == Some(true),
+        skip: given.skip,
+        take: given.take,
+        earlier: queue.earlier_tables().await?,
         replaces_failed: intent.replace_failed,
         schema: queue.schema().await?,
         encrypts: false,
         defaults,
         syntax: Syntax::QueryParameters,
     };
-    let remembered = queue.mapping().await?;
-    if let Some(mapping) = remembered.clone().filter(|_| intent.remembered) {
+    if intent.remembered
+        && let Some(mapping) = queue.mapping().await?
+    {
         options.fill_from(mapping);
     }
     let mapping = options.mapping();
     let (bytes, permit) = (upload.bytes.clone(), Arc::clone(&app.file_tasks).acquire_owned().await);
     let task = tokio::task::spawn_blocking(move || (file::read(&mut &bytes[..], &options, family, now), permit).0);
     let mut imported = task.await.map_err(Problem::internal)?.map_err(Problem::of_file)?;
-    imported
-        .check_intent(queue.namespace(), intent.replace_failed, remembered.as_ref(), Syntax::QueryParameters)
-        .map_err(Problem::of_file)?;
     imported.file_name = given.file_name.or_else(|| (format != Some(Format::Jsonl)).then(|| "upload".into()));
     Ok((imported, mapping))
 }

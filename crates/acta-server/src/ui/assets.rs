@@ -47,6 +47,7 @@ pub(super) const SHARED: Assets = self::embed![
     "theme.js",
     "times.js",
     "upload-lists.js",
+    "upload-questions.js",
     "upload-tables.js",
     "upload.js",
 ];

@@ -28,7 +28,7 @@ struct ImportsPage {
 pub(super) async fn list(State(app): AppState, page: Page, caller: Caller) -> Rendered {
     render(&ImportsPage {
         page,
-        imports: caller.imports(&app, None)?.all_imports(None, MAX_IMPORTS).await?,
+        imports: caller.imports(&app, None)?.imports(None, MAX_IMPORTS).await?,
         now: app.now(),
     })
 }

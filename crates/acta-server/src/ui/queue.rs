@@ -178,7 +178,7 @@ pub(super) async fn show(
         },
         processors: caller.processors(&app, if page.may_operate() { Right::Operate } else { Right::Add }),
         limits: caller.ops(&app, None)?.limits(&namespace).await?,
-        imports: caller.imports(&app, None)?.all_imports(Some(namespace.clone()), RECENT_IMPORTS).await?,
+        imports: caller.imports(&app, None)?.imports(Some(namespace.clone()), RECENT_IMPORTS).await?,
         now: app.now(),
         page,
         query,

@@ -91,7 +91,7 @@ impl Queue {
         for stored in imports.all(&self.ledger, "").await?.into_iter().filter(is_own) {
             imports.remove(&self.ledger, &stored.key, stored.version).await?;
         }
-        for part in ["open", "rows", "ties", "moved"] {
+        for part in ["open", "rows", "ties", "moved", "prints"] {
             for stored in notes.all(&self.ledger, &format!("{part} {} ", self.namespace)).await? {
                 notes.remove(&self.ledger, &stored.key, stored.version).await?;
             }

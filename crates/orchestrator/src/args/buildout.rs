@@ -98,7 +98,7 @@ pub(crate) struct AddArgs {
     #[arg(long, value_name = "KEY")]
     pub(crate) key: Option<String>,
 
-    /// If the key is already in use, add nothing and print the existing item's id
+    /// If the key is already in use, add nothing and print the existing item's id; the default for a table's rows
     #[arg(long)]
     pub(crate) unique: bool,
 
@@ -301,7 +301,7 @@ impl AddArgs {
             payload: self.payload.as_deref().map(acta_core::Json::new).transpose()?,
             lane: self.lane.clone(),
             key: self.key.clone(),
-            unique: self.unique.then_some(true),
+            unique: (self.unique || self.import.allow_repeated_keys).then_some(self.unique),
             max_attempts: self.max_attempts,
             retryable: self.retryable,
             run_at: self.run_at.clone(),

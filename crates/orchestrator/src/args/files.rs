@@ -37,8 +37,9 @@ pub(crate) enum ImportsCommand {
 }
 
 #[derive(Clone, Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub(crate) struct ImportArgs {
-    /// Set a field from a column, such as key=Reference; may be repeated, also for a key of several columns
+    /// Set a field from a column, such as key=Reference; may be repeated, also for a key of several columns; key= means no key
     #[arg(long, value_name = "FIELD=COLUMN", requires = "from", help_heading = "Reading files")]
     pub(crate) map: Vec<String>,
 
@@ -54,16 +55,21 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "CHARACTER", requires = "from", help_heading = "Reading files")]
     pub(crate) delimiter: Option<String>,
 
-    /// Character encoding [default: UTF-8, UTF-16 or Windows-1252, detected]
+    /// Character encoding [default: detected]
     #[arg(long, value_name = "NAME", requires = "from", help_heading = "Reading files")]
     pub(crate) encoding: Option<String>,
 
     /// Row number of the header [default: detected]
-    #[arg(long, value_name = "N", requires = "from", help_heading = "Reading files")]
+    #[arg(long, value_name = "N", overrides_with = "header_row", requires = "from", help_heading = "Reading files")]
     pub(crate) header_row: Option<u64>,
 
+    /// Number of rows that the header has [default: 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..), overrides_with = "header_height")]
+    #[arg(requires = "from", help_heading = "Reading files")]
+    pub(crate) header_height: Option<u8>,
+
     /// Row number of the last item, above a footer
-    #[arg(long, value_name = "N", requires = "from", help_heading = "Reading files")]
+    #[arg(long, value_name = "N", overrides_with = "last_row", requires = "from", help_heading = "Reading files")]
     pub(crate) last_row: Option<u64>,
 
     /// Headings for a file that has none, such as key,amount
@@ -82,7 +88,19 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "MARK", value_parser = ["point", "comma"], requires = "from", help_heading = "Reading files")]
     pub(crate) decimal_mark: Option<String>,
 
-    /// Leave out the rows that are totals or subtotals, and name their lines
+    /// Leave out rows: lines such as 4,7-9, or all those of a question, such as hidden; may be repeated
+    #[arg(long, value_name = "ROWS", requires = "from", help_heading = "Reading files")]
+    pub(crate) skip: Vec<String>,
+
+    /// Add rows although they are in doubt, named as for --skip; may be repeated
+    #[arg(long, value_name = "ROWS", requires = "from", help_heading = "Reading files")]
+    pub(crate) take: Vec<String>,
+
+    /// Add a table's row even if its key is taken
+    #[arg(long, conflicts_with = "unique", requires = "from", help_heading = "Reading files")]
+    pub(crate) allow_repeated_keys: bool,
+
+    /// Also leave out totals whose sums do not fit, as --skip totals does
     #[arg(long, requires = "from", help_heading = "Reading files")]
     pub(crate) skip_totals: bool,
 
@@ -90,7 +108,7 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "COLUMN", requires = "from", help_heading = "Reading files")]
     pub(crate) as_written: Vec<String>,
 
-    /// Keep --map, --keep, --date-format, --timezone, --skip-totals, --unique and --job-name for the queue, as the dashboard does
+    /// Keep --map, --keep, --date-format, --timezone and --job-name for the queue, as the dashboard does
     #[arg(long, requires = "from", help_heading = "Reading files")]
     pub(crate) remember: bool,
 

@@ -40,8 +40,13 @@ pub(super) async fn imports(settings: &Settings, printer: &Printer, command: Imp
             printer.result(&import, &format!("{} marked as handled", import.conflicts.of("conflict")))
         }
         ImportsCommand::Cancel { id, yes, why } => {
-            let Import { file, counts, .. } = Imports::of(&ledger).get(&id).await?;
-            let consequence = format!("{} of {file} will be cancelled", counts.remaining.of("remaining item"));
+            let Import { file, counts, replaced, .. } = Imports::of(&ledger).get(&id).await?;
+            let consequence = match (counts.remaining.of("remaining item"), replaced) {
+                (remaining, 0) => format!("{remaining} of {file} will be cancelled"),
+                (remaining, _) => format!(
+                    "{remaining} of {file} will be cancelled, and those that it has corrected, unless they have ended"
+                ),
+            };
             if !yes && !confirm::ask(printer, &consequence, confirm::PASS_YES).await? {
                 return Ok(Exit::Done);
             }
@@ -68,7 +73,11 @@ fn progress(import: &Import) -> String {
         (0, replaced) => format!("{} replaced", replaced.grouped()),
         _ => import.counts.to_string(),
     };
-    if import.has_open_conflicts() { format!("{outcome}; {}", import.conflicts.of("conflict")) } else { outcome }
+    if import.has_open_conflicts() {
+        format!("{outcome}; {}", (import.conflicts - import.resolved).of("conflict"))
+    } else {
+        outcome
+    }
 }
 
 #[derive(Serialize)]

@@ -18,9 +18,9 @@ fn add(fixture: &Fixture, arguments: &str) -> Ended {
 fn ordinary_files_give_their_items() {
     let fields = r#""lane":"north","runAt":"2031-03-04T09:00:00.000Z","key":"INV-1""#;
     for (arguments, count, expected) in [
-        ("semicolons.csv", 2, fields),
-        ("headings.csv", 2, fields),
-        ("headings.csv", 2, r#""max_attempts":"1","Amount":"10.50"},"attempts":0,"maxAttempts":1"#),
+        ("semicolons.csv --map lane=lane", 2, fields),
+        ("headings.csv --map lane=Lane", 2, fields),
+        ("headings.csv --keep Lane", 2, r#""max_attempts":"1","Amount":"10.50"},"attempts":0,"maxAttempts":1"#),
         (
             "reference-postpone.csv --map key=Reference --map runAt=Postpone --map expiresAt=Deadline --timezone UTC",
             1,
@@ -30,7 +30,7 @@ fn ordinary_files_give_their_items() {
         ("empty-rows.csv", 1, r#"{"amount":"10.50"}"#),
         ("empty-columns.csv", 1, r#"{"amount":"10.50"}"#),
         ("decimal-comma.csv", 2, r#"{"amount":"10,50"}"#),
-        ("priority-column.csv --keep priority", 2, r#""priority":"High""#),
+        ("priority-column.csv", 2, r#""priority":"High""#),
         ("payload-column.csv --keep payload", 1, r#"{"truck":"T-1","payload":"1200"}"#),
         ("upper-case-true.csv", 1, r#""dedupKey":"INV-1""#),
         ("local-time.csv --timezone Europe/Berlin", 1, "2031-03-04T08:00:00.000Z"),
@@ -58,13 +58,12 @@ fn ambiguous_and_damaged_files_name_the_line_and_the_fix() {
         ("unclosed-quote.csv", 2, "never closed"),
         ("name-column.csv --job-name greet", 1, "--keep name"),
         ("crlf-line-number.csv", 3, "whole number"),
-        ("priority-column.csv", 2, "--keep priority"),
         ("payload-column.csv", 2, "--keep payload"),
         ("local-time.csv", 2, "--timezone"),
     ] {
         let ended = add(&fixture, arguments);
         assert!(
-            ended.code == Some(2) && ended.err.contains(&format!("line {line}:")) && ended.err.contains(fix),
+            ended.code == Some(2) && ended.err.contains(&format!("line {line}")) && ended.err.contains(fix),
             "{ended:?}"
         );
     }
@@ -167,12 +166,14 @@ fn files_that_are_easy_to_misread_give_the_right_items_or_say_why_not() {
             r#"{"key":"0042","payload":{"Reference":"0042","phone":"+49 30 2","amount":"3"}}"#,
             "--replace-failed",
         ),
-        ("filtered-rows.xlsx", 3, "A-2", "line 3: rows that are hidden or filtered out are read too: 1"),
+        ("filtered-rows.xlsx", 0, "", "question: line 3: hidden, or filtered out"),
+        ("filtered-rows.xlsx --skip hidden", 2, "A-3", "line 3: left out as hidden"),
+        ("filtered-rows.xlsx --take hidden", 3, "A-2", ""),
         ("padded-masks.xlsx", 1, r#"{"zip":"02134-1234","id":"012-34-5678","code":"02134"}"#, ""),
-        ("no-header.csv", 2, "", "looks like data; if the file has none, name the columns with --columns"),
+        ("no-header.csv", 0, "", "--header-row 1 --columns column1"),
         ("no-header.csv --columns key", 3, r#"{"key":"INV-1001""#, "3 new"),
-        ("two-cell-title.xlsx", 1, r#"{"Reference":"A-1","Amount":"4"}"#, "line 3: taken as the header"),
-        ("one-column-with-commas.csv", 0, "", "line 4: cell 2 has no heading; add one, quote cells"),
+        ("two-cell-title.xlsx", 1, r#"{"Reference":"A-1","Amount":"4"}"#, "line 1: left out, above the table"),
+        ("one-column-with-commas.csv", 0, "", "line 4: could be the header, or an item"),
         ("space-after-comma.csv", 1, r#"{"Reference":"A-1","Note":"hello"}"#, ""),
         ("date-out-of-range.xlsx", 1, r#""20310304""#, ""),
         ("zip-time-mismatch.xlsx", 3, "", ""),
@@ -190,7 +191,7 @@ fn a_queue_remembers_its_mapping_until_it_is_deleted() {
     let add = |flags: &str| {
         fixture.run(&format!("buildout add --queue transactions/t --from a.csv {flags}").split(' ').collect::<Vec<_>>())
     };
-    assert_eq!(add("--map key=Reference --unique --remember").code, Some(0));
+    assert_eq!(add("--map key=Reference --remember").code, Some(0));
     assert!(add("--remembered").err.contains("skipped as duplicate keys: 1 of 1"));
     assert!(add("--dry-run").err.contains("earlier files had their keys in \"Reference\""));
     assert_eq!(fixture.jobs().len(), 1);

@@ -31,6 +31,8 @@ pub(crate) struct Dates {
     orders: BTreeMap<usize, Evidence>,
     zone: Option<TimeZone>,
     syntax: Syntax,
+    /// Set when a date was refused because it has two meanings.
+    pub(crate) has_doubt: bool,
 }
 
 impl Dates {
@@ -57,7 +59,7 @@ impl Dates {
             })
         };
         let zone = options.timezone.as_deref().map(zone).transpose()?;
-        Ok(Self { stated, formats, orders: BTreeMap::new(), zone, syntax })
+        Ok(Self { stated, formats, orders: BTreeMap::new(), zone, syntax, has_doubt: false })
     }
 
     pub(crate) fn observe(&mut self, column: usize, cell: &str) {
@@ -69,10 +71,6 @@ impl Dates {
     /// The order of day and month that the columns have agreed on.
     pub(crate) fn shown_order(&self) -> Option<&'static str> {
         Evidence::agreed(self.orders.values()).map(|order| ["dmy", "mdy"][order])
-    }
-
-    pub(crate) fn awaits_evidence(&self) -> bool {
-        self.orders.values().any(Evidence::is_awaited)
     }
 
     /// Rewrites a date with its year first. Text that should be parsed with `formats` is returned unchanged.
@@ -96,7 +94,10 @@ impl Dates {
         {
             Ok(date) => Ok(date.into()),
             Err(Doubt::Unreadable) => Ok(text.into()),
-            Err(Doubt::Ambiguous(..)) => Err(self.unknown_form("2031-03-04")),
+            Err(Doubt::Ambiguous(one, other)) => {
+                self.has_doubt = true;
+                Err(format!("could be {one} or {other}; set {} to dmy or mdy", self.syntax.name(DATE_FORMAT)))
+            }
             Err(Doubt::Mixed) => {
                 Err("has another order of day and month than the dates above it; write all alike".into())
             }
@@ -125,7 +126,9 @@ impl Dates {
 
     /// The day that a text names, if the options or its column settle that.
     pub(crate) fn day_of_text(&mut self, column: usize, text: &str) -> Option<String> {
-        let text = self.with_year_first(column, text.trim()).ok()?;
+        let (had_doubt, text) = (self.has_doubt, self.with_year_first(column, text.trim()));
+        self.has_doubt = had_doubt;
+        let text = text.ok()?;
         self.parse(&text, 1000)?.to_date().ok().map(|day| day.to_string())
     }
 

@@ -7,10 +7,12 @@ use acta_core::Json;
 use acta_core::value::envelope::is_encrypted;
 use indexmap::IndexMap;
 
-use super::notation::{AMBIGUOUS, Given, Notation, quoted};
+use super::notation::{Given, Notation, quoted};
 use super::types::{ColumnType, Kind};
 use crate::file::errors::{ImportError, Result};
 use crate::file::options::Options;
+use crate::file::questions::Cause;
+use crate::spelling::date_readings;
 use crate::{Import, ImportTable};
 
 /// A member of a payload, or a column that the row has left empty.
@@ -104,11 +106,11 @@ impl RowEditor {
                 }
                 _ if text.trim().is_empty() && (declared.is_some() || kind != Kind::Text) => "null".into(),
                 _ => {
+                    let text = if self.options.date_format.is_none() { with_day_first(&text, kind) } else { text };
                     let cell =
                         Given { column: index, member: &column, text: &text, kind, is_plain: false, is_literal: true };
-                    notation
-                        .value(cell, |why| why)
-                        .map_err(|fault| self.refusal(&column, &text, fault.cause == AMBIGUOUS))?
+                    let value = notation.value(cell, |why| why);
+                    value.map_err(|_| self.refusal(&column, &text, notation.take_doubts().pop()))?
                 }
             };
             members.insert(column, Json::trusted(json));
@@ -118,12 +120,21 @@ impl RowEditor {
     }
 
     /// The import's own messages name options, which cannot be given here.
-    fn refusal(&self, column: &str, text: &str, is_ambiguous: bool) -> ImportError {
-        let why = if is_ambiguous {
-            "has two meanings; leave out the separator if it is for thousands, or else add a 0 at the end".into()
-        } else {
-            format!("is not {}", self.hint(self.kind(column)).unwrap_or("text"))
+    fn refusal(&self, column: &str, text: &str, doubt: Option<Cause>) -> ImportError {
+        let why = match doubt {
+            Some(Cause::DateOrder) => "has two meanings; write the year first, as in 2031-03-04".into(),
+            Some(_) => {
+                "has two meanings; leave out the separator if it is for thousands, or else add a 0 at the end".into()
+            }
+            None => format!("is not {}", self.hint(self.kind(column)).unwrap_or("text")),
         };
         ImportError::new(format!("{column}: {:?} {why}", text.trim().excerpt()))
     }
+}
+
+/// Rewrites a date such as `04.03.2031` in ISO 8601. Where dates have dots, the day comes first.
+fn with_day_first(text: &str, kind: Kind) -> String {
+    let is_dotted = matches!(kind, Kind::Date | Kind::DateTime) && text.matches('.').count() == 2;
+    let [day_first, _] = date_readings(text.trim(), true);
+    day_first.filter(|_| is_dotted).unwrap_or_else(|| text.into())
 }

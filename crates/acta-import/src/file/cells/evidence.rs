@@ -1,5 +1,5 @@
 //! The one rule for a cell that can be read in two ways: what the user has stated, else what its column shows, else a
-//! refusal. It decides the decimal mark, and the order of day and month.
+//! question. It decides the decimal mark, and the order of day and month.
 
 /// A cell's value in each of two notations, if it has one there.
 pub(crate) type Readings = [Option<String>; 2];
@@ -21,7 +21,6 @@ pub(crate) enum Doubt {
 pub(crate) struct Evidence {
     /// For each notation, whether a cell fits only that.
     shown: [bool; 2],
-    has_ambiguous_cell: bool,
     is_relied_on: bool,
 }
 
@@ -39,16 +38,11 @@ impl Evidence {
         }
     }
 
-    /// Whether a cell needs evidence that only later rows can give.
-    pub(crate) fn is_awaited(&self) -> bool {
-        self.has_ambiguous_cell && self.is_blank()
-    }
-
     pub(crate) fn observe(&mut self, readings: &Readings) {
         match readings {
             [Some(_), None] => self.shown[0] = true,
             [None, Some(_)] => self.shown[1] = true,
-            [one, other] => self.has_ambiguous_cell |= one != other,
+            _ => {}
         }
     }
 

@@ -11,6 +11,7 @@ use super::types::Kind;
 use crate::ImportTable;
 use crate::file::errors::{Fault, ImportError};
 use crate::file::options::{Options, normalized};
+use crate::file::questions::Cause;
 use crate::file::reading::Row;
 use crate::file::syntax::{AS_WRITTEN, DECIMAL_MARK};
 use crate::matching::{Cell, SheetRow};
@@ -19,8 +20,6 @@ use crate::spelling::{self, DecimalMark};
 /// The index of each decimal mark among a number's readings.
 const POINT: usize = 0;
 const COMMA: usize = 1;
-/// The cause of the fault of a number such as `1.200`.
-pub(crate) const AMBIGUOUS: &str = "ambiguous";
 
 pub(crate) fn boolean(text: &str) -> Option<bool> {
     match text.to_lowercase().as_str() {
@@ -71,6 +70,8 @@ pub(crate) struct Notation<'o> {
     options: &'o Options,
     pub(crate) dates: Dates,
     given_mark: Option<usize>,
+    /// Set when a number was refused because it has two meanings.
+    has_doubt: bool,
     numbers: BTreeMap<usize, Numbers>,
     /// The cells of the current row that may be respelt, if it can replace a failed job.
     loose: Vec<Cell>,
@@ -90,10 +91,10 @@ impl<'o> Notation<'o> {
             }
         };
         let (dates, numbers) = (Dates::new(options)?, BTreeMap::new());
-        Ok(Self { options, dates, given_mark, numbers, loose: Vec::new(), dropped: None })
+        Ok(Self { options, dates, given_mark, has_doubt: false, numbers, loose: Vec::new(), dropped: None })
     }
 
-    /// Lets a cell of a later row show the notation of its column.
+    /// Lets a cell show the notation of its column.
     pub(crate) fn observe(&mut self, column: usize, kind: Kind, cell: &str) {
         match kind {
             Kind::Number | Kind::NumberOrText | Kind::Integer if self.given_mark.is_none() => {
@@ -108,9 +109,10 @@ impl<'o> Notation<'o> {
         }
     }
 
-    /// Whether a column has yet to show the notation of an ambiguous cell.
-    pub(crate) fn awaits_evidence(&self) -> bool {
-        self.numbers.values().any(|numbers| numbers.marks.is_awaited()) || self.dates.awaits_evidence()
+    /// Why cells were refused since the last call, if that was for having two meanings.
+    pub(crate) fn take_doubts(&mut self) -> Vec<Cause> {
+        let doubts = [(Cause::DecimalMark, &mut self.has_doubt), (Cause::DateOrder, &mut self.dates.has_doubt)];
+        doubts.into_iter().filter_map(|(cause, is_open)| std::mem::take(is_open).then_some(cause)).collect()
     }
 
     /// The notation of the table's numbers and dates, as it was given or as its columns have agreed on it.
@@ -151,13 +153,14 @@ impl<'o> Notation<'o> {
                 Err(format!("has another decimal mark than {} gives; correct one", option()).into())
             }
             Err(Doubt::Mixed) => Err("has another decimal mark than the numbers above it; write all alike".into()),
-            Err(Doubt::Ambiguous(point, comma)) => Err(Fault {
-                message: format!(
+            Err(Doubt::Ambiguous(point, comma)) => {
+                self.has_doubt = true;
+                Err(format!(
                     "is not a number with one meaning, but {point} or {comma}; set {} to point or comma",
                     option()
-                ),
-                cause: AMBIGUOUS.into(),
-            }),
+                )
+                .into())
+            }
         }
     }
 

@@ -1,125 +1,183 @@
-//! The second stage: which row of a table is its header.
+//! The second stage: which row of a table is its header. Where two rows could be, it asks.
 
 mod dialect;
-mod doubts;
-mod shapes;
+pub(crate) mod likeness;
 mod titles;
 
-use super::errors::{Outline, OutlineRow, Result, at, warn};
-use super::options::{Options, is_known};
-use super::reading::{Row, Rows};
-use super::syntax::HEADER_ROW;
 pub(crate) use dialect::dialect;
 
-/// How many rows are examined to find the header.
+use super::options::{Options, is_known, normalized};
+use super::outline::{Outline, ShownRow};
+use super::questions::{Choices, Question, place, ranges};
+use super::reading::Row;
+use super::syntax::{COLUMNS, HEADER_HEIGHT, HEADER_ROW, LAST_ROW, SKIP, TAKE};
+use crate::records::table::Layout;
+
+/// How many rows may stand above a header.
 const LOOKAHEAD: usize = 100;
-/// How many rows below it show what the table's rows are like.
-const SAMPLED: usize = 29;
-const OUTLINED_CHARACTERS: usize = 60;
+/// How many of the rows that look like a header are offered as one.
+const OFFERED: usize = 4;
 
-pub(crate) struct Table<'r> {
+pub(crate) struct Table {
     pub(crate) header: Row,
-    /// The first rows below the header.
-    pub(crate) sample: Vec<Row>,
-    pub(crate) rest: Box<dyn Iterator<Item = Result<Row>> + 'r>,
-    has_title: bool,
-    /// The line of a later row that could be the header.
-    rival: Option<u64>,
-    /// The line of a later row that has the shape of a header, but is not certain to be one.
-    passed_over: Option<u64>,
-}
-
-impl Table<'_> {
-    /// Says so if the lines above the header were left out.
-    pub(crate) fn warn_of_title(&self, options: &Options, warnings: &mut Vec<String>) {
-        if self.has_title {
-            let option = options.syntax.name(HEADER_ROW);
-            let why = format!("taken as the header, and the lines above as a title; {option} chooses another line");
-            warn(warnings, at(self.header.line, why));
-        }
-    }
-
-    /// Refuses or warns about a header that may be a title or a row of data.
-    pub(crate) fn check_header(&self, options: &Options, warnings: &mut Vec<String>) -> Result<()> {
-        doubts::check_header(&self.header, &self.sample, self.passed_over, options, warnings)
-    }
-
-    /// Advice for a table that is refused.
-    pub(crate) fn other_header(&self, options: &Options) -> Option<String> {
-        let line = self.rival.filter(|_| !is_given(options))?;
-        let option = options.syntax.with(HEADER_ROW, &line.to_string());
-        Some(at(line, format!("looks like a header; if it is one, set {option}")).message)
-    }
-}
-
-fn is_given(options: &Options) -> bool {
-    options.header_row.is_some() || !options.columns.is_empty()
-}
-
-fn is_relevant(row: &Row, options: &Options) -> bool {
-    row.indent().is_some() && row.line >= options.header_row.unwrap_or(0)
+    pub(crate) body: Vec<Row>,
+    /// The lines above the header.
+    pub(crate) above: Vec<u64>,
+    /// What the queue remembers about such a table, or else only what identifies it. Absent if the file has no header.
+    pub(crate) layout: Option<Layout>,
+    /// Asks which row is the header, or where the table ends. Everything else depends on the answer.
+    pub(crate) question: Option<Question>,
 }
 
 fn names_a_field(row: &Row, options: &Options) -> bool {
     row.filled().any(|cell| is_known(cell, options))
 }
 
-fn header_index(rows: &[Row], options: &Options) -> usize {
-    if is_given(options) {
-        return 0;
-    }
-    let below_titles = titles::header_index(&rows[..rows.len().min(SAMPLED + 1)], options);
-    let is_certain = |shaped: &usize| {
-        shapes::starts_with_item(&rows[shaped + 1..]) && !shapes::is_whole_table(rows, below_titles, *shaped)
-    };
-    shapes::header_index(rows).filter(is_certain).unwrap_or(below_titles)
+/// Identifies a row by its words, because the dates and numbers in it may change from file to file.
+fn digest(row: &Row) -> Option<String> {
+    let words = row.cells.iter().enumerate().filter(|(_, cell)| likeness::is_word(cell));
+    let words: Vec<_> = words.map(|(column, cell)| format!("{column} {}", normalized(cell))).collect();
+    (!words.is_empty()).then(|| acta::internal::sha256(words.join("\n"))[..16].into())
 }
 
-/// The index of a likely header below the chosen one: a wider row, or the row after a summary of one line.
-fn passed_over(rows: &[Row], chosen: usize) -> Option<usize> {
-    let follows_summary = |index: &usize| {
-        rows.get(*index).is_some_and(|row| !row.filled().eq(rows[chosen].filled()))
-            && shapes::names_values(&rows[*index..])
-    };
-    shapes::header_index(rows).filter(|index| *index > chosen).or(Some(chosen + 2).filter(follows_summary))
-}
-
-/// A row below the header that has other headings, and follows a blank line or a row of another width.
-fn rival(header: &Row, below: &[Row]) -> Option<u64> {
-    let is_rival = |index: &usize| {
-        let (row, above) = (&below[*index], index.checked_sub(1).map_or(header, |above| &below[above]));
-        let is_set_apart = row.line > above.line + 1 || row.filled().count() != above.filled().count();
-        is_set_apart && !row.filled().eq(header.filled()) && shapes::heads(&below[*index..])
-    };
-    // Of several, the widest is the least likely to be a line of an account block.
-    (0..below.len())
-        .filter(is_rival)
-        .rev()
-        .max_by_key(|index| below[*index].filled().count())
-        .map(|index| below[index].line)
-}
-
-/// Returns `None` for a file without rows. It fills the `outline` even if it fails.
-pub(crate) fn find<'r>(rows: Rows<'r>, options: &'r Options, outline: &mut Outline) -> Result<Option<Table<'r>>> {
-    let (mut rows, mut first) = (rows.fuse(), Vec::new());
-    while first.len() < LOOKAHEAD
-        && let Some(row) = rows.next().transpose()?
-    {
-        if row.indent().is_some() && outline.rows.len() < LOOKAHEAD {
-            let cells = row.filled().flat_map(|cell| ", ".chars().chain(cell.chars()));
-            outline.rows.push(OutlineRow { line: row.line, text: cells.skip(2).take(OUTLINED_CHARACTERS).collect() });
+/// One header from several rows. An upper heading also stands for the empty cells to its right that have a lower one.
+fn joined(rows: &[Row]) -> Row {
+    let [upper @ .., lowest] = rows else { return Row::default() };
+    let mut header = lowest.clone();
+    for row in upper.iter().rev() {
+        header.cells.resize(header.cells.len().max(row.cells.len()), String::new());
+        let mut group = "";
+        for (column, cell) in header.cells.iter_mut().enumerate() {
+            if row.has_cell(column) || cell.trim().is_empty() {
+                group = row.cell(column).trim();
+            }
+            // A cell that is merged down is in both rows.
+            if cell.trim() != group {
+                *cell = format!("{group} {}", cell.trim()).trim().into();
+            }
         }
-        first.extend(Some(row).filter(|row| is_relevant(row, options)));
     }
-    let titles = header_index(&first, options);
-    let passed_over = passed_over(&first, titles).map(|index| first[index].line);
-    let mut first = first.split_off(titles).into_iter();
-    let given =
-        (!options.columns.is_empty()).then(|| Row { line: 1, cells: options.columns.clone(), ..Row::default() });
-    let Some(header) = given.or_else(|| first.next()) else { return Ok(None) };
-    outline.header_row = options.columns.is_empty().then_some(header.line);
+    Row { line: rows[0].line, ..header }
+}
+
+/// The rows of a file, and the options that say how to read them.
+struct Search<'s> {
+    rows: &'s [Row],
+    options: &'s Options,
+    choices: &'s Choices,
+}
+
+impl Search<'_> {
+    fn offer_header(&self, question: Question, index: usize) -> Question {
+        let line = self.rows[index].line.to_string();
+        question.offer(format!("The header is line {line}"), self.options.syntax, &[(HEADER_ROW, &line)])
+    }
+
+    /// The indexes of the rows below a header that look like one too, and that no answer has settled.
+    fn rivals(&self, header: &Row, start: usize) -> Vec<usize> {
+        let rivals = likeness::rivals(header, &self.rows[start..]).into_iter().map(|index| start + index);
+        rivals.filter(|index| self.choices.of_line(self.rows[*index].line).is_none()).collect()
+    }
+
+    /// `start` is the index of the first row below the header.
+    fn ask_about_rivals(&self, rivals: &[usize], start: usize) -> Option<Question> {
+        let (first, syntax) = (*rivals.first()?, self.options.syntax);
+        let lines: Vec<_> = rivals.iter().map(|index| self.rows[*index].line).collect();
+        let text =
+            format!("{}: looks like a header, of this table or of another. Which rows are the items?", place(&lines));
+        let around = rivals.iter().flat_map(|index| [*index, index + 1]);
+        let shown: std::collections::BTreeSet<_> =
+            around.chain([start.saturating_sub(1), first.saturating_sub(1)]).collect();
+        let mut question = Question::new(text, shown.iter().map(|index| &self.rows[*index]));
+        if self.options.columns.is_empty() {
+            question =
+                rivals.iter().take(OFFERED).fold(question, |question, index| self.offer_header(question, *index));
+        }
+        if first > start {
+            let last = self.rows[first - 1].line.to_string();
+            question = question.offer(format!("The table ends with line {last}"), syntax, &[(LAST_ROW, &last)]);
+        } else if self.options.columns.is_empty() {
+            let height = self.options.header_height.map_or(1, usize::from);
+            let [top, height] = [self.rows[start - height].line.to_string(), (height + 1).to_string()];
+            let label = format!("Lines {top} to {} are one header", lines[0]);
+            question = question.offer(label, syntax, &[(HEADER_ROW, &top), (HEADER_HEIGHT, &height)]);
+        }
+        let (place, lines) = (place(&lines), ranges(&lines).join(","));
+        question = question.offer(format!("Leave out only {place}"), syntax, &[(SKIP, &lines)]);
+        Some(question.offer(format!("Add {place} too"), syntax, &[(TAKE, &lines)]))
+    }
+
+    /// Asks unless the first row below the titles is certain to be a header.
+    fn ask_about_first(&self, first: usize) -> Option<Question> {
+        let (rows, row) = (&self.rows[first..], &self.rows[first]);
+        if names_a_field(row, self.options) {
+            return None;
+        }
+        let question = |doubt: &str| {
+            let shown = self.rows[first.saturating_sub(2)..].iter().take(4);
+            self.offer_header(Question::new(format!("line {}: {doubt}", row.line), shown), first)
+        };
+        if likeness::is_like_item(rows) {
+            let names: Vec<_> = (1..=row.cells.len()).map(|column| format!("column{column}")).collect();
+            let options = [(HEADER_ROW, &*row.line.to_string()), (COLUMNS, &names.join(","))];
+            let question = question("looks like an item. Is it the header?");
+            let question = question.offer("It is an item, and the file has no header", self.options.syntax, &options);
+            return Some(if first > 0 { self.offer_header(question, 0) } else { question });
+        }
+        // The rows above may be a table with one heading, in which a note or a comma has made this row wider.
+        let is_heading = |title: &Row| title.width() == 1 && !title.filled().any(|cell| cell.contains(' '));
+        let is_below_title = match row.width() {
+            _ if first == 0 || row.follows_blank || rows.len() == 1 => true,
+            2 => likeness::heads_values(rows) && !self.rows[..first].iter().all(is_heading),
+            _ => rows[1..].iter().take(3).any(|below| below.width() > 1),
+        };
+        let doubt = "could be the header, or an item below one heading. Where does the table start?";
+        (!is_below_title).then(|| self.offer_header(question(doubt), 0))
+    }
+
+    /// The index and the height of the header, and whether an option or an earlier answer has chosen them.
+    fn choose(&self, first: usize) -> (usize, usize, bool) {
+        let height = self.options.header_height.map_or(1, usize::from);
+        if let Some(line) = self.options.header_row {
+            return (self.rows.partition_point(|row| row.line < line), height, true);
+        }
+        let start = digest(&self.rows[first]);
+        let layout = self.options.layouts().find(|layout| Some(&layout.start) == start.as_ref());
+        let remembered = layout.filter(|_| self.options.header_height.is_none()).and_then(|layout| {
+            let index =
+                self.rows.iter().take(LOOKAHEAD).position(|row| digest(row).as_ref() == Some(&layout.header))?;
+            let is_offered = index <= first || self.rivals(&self.rows[first], first + 1).contains(&index);
+            is_offered.then_some((index, layout.height.into(), true))
+        });
+        remembered.unwrap_or((first, height, false))
+    }
+}
+
+/// Returns `None` for a file without rows.
+pub(crate) fn find(mut rows: Vec<Row>, options: &Options, choices: &Choices, outline: &mut Outline) -> Option<Table> {
+    outline.rows = rows.iter().take(LOOKAHEAD).map(ShownRow::of).collect();
+    let search = Search { rows: &rows, options, choices };
+    let first = if rows.first()?.width() == 1 && names_a_field(&rows[0], options) { 0 } else { titles::count(&rows) };
+    let (index, start, header, layout, question) = if options.columns.is_empty() {
+        let (index, height, is_chosen) = search.choose(first);
+        let start = (index + height).min(rows.len());
+        let header = joined(rows.get(index..start).filter(|rows| !rows.is_empty())?);
+        let question = search.ask_about_rivals(&search.rivals(&header, start), start);
+        let question = question.or_else(|| search.ask_about_first(first).filter(|_| !is_chosen));
+        let digests = digest(&rows[first]).zip(digest(&rows[index]));
+        let layout = digests.map(|(start, header)| {
+            let known = options.layouts().find(|layout| layout.header == header).cloned().unwrap_or_default();
+            Layout { start, header, height: u8::try_from(height).unwrap_or(1), ..known }
+        });
+        outline.header_row = Some(header.line);
+        (index, start, header, layout, question)
+    } else {
+        let start = rows.partition_point(|row| row.line < options.header_row.unwrap_or(0));
+        let header = Row { line: 1, cells: options.columns.clone(), ..Row::default() };
+        let question = search.ask_about_rivals(&search.rivals(&header, start), start);
+        (start, start, header, None, question)
+    };
     outline.columns = header.cells.iter().filter(|cell| !cell.trim().is_empty()).cloned().collect();
-    let (rival, sample) = (rival(&header, first.as_slice()), first.by_ref().take(SAMPLED).collect());
-    let rest = first.map(Ok).chain(rows.filter(|row| row.as_ref().map_or(true, |row| is_relevant(row, options))));
-    Ok(Some(Table { header, sample, rest: Box::new(rest), has_title: titles > 0, rival, passed_over }))
+    let above = rows.drain(..start).take(index).map(|row| row.line).collect();
+    Some(Table { header, body: rows, above, layout, question })
 }

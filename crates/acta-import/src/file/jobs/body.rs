@@ -1,154 +1,154 @@
 //! The rows below a table's header.
 
-use std::collections::VecDeque;
+use std::collections::HashMap;
 
-use super::collector::{Collector, MAX_TOTAL_BYTES};
-use super::columns::{self, Columns};
+use super::collector::Collector;
+use super::columns::Columns;
+use super::headings;
 use super::report::Report;
-use super::totals::{Totals, Verdict};
+use super::sorting::{self, Sorted};
 use crate::file::cells::{notation, types};
 use crate::file::errors::{Fault, Faults, ImportError, Result, at};
 use crate::file::header::Table;
-use crate::file::options::Options;
-use crate::file::reading::{Row, Rows};
-use crate::file::syntax::{AS_WRITTEN, COLUMNS, DELIMITER, HEADER_ROW, KEEP, LAST_ROW, SKIP_TOTALS};
+use crate::file::options::{Options, normalized};
+use crate::file::outline::ShownRow;
+use crate::file::questions::{Cause, Choice, Question, SHOWN_ROWS, place};
+use crate::file::reading::Row;
+use crate::file::syntax::{AS_WRITTEN, COLUMNS, DELIMITER, HEADER_ROW, MAP, REPEATED_KEYS, UNIQUE};
 use crate::spelling::{KEPT_DIGITS, is_rounded};
 
-/// The rows of a table. It reads ahead until each column has shown the notation of its ambiguous cells.
-struct Ahead<'r> {
-    rest: std::iter::Fuse<&'r mut (dyn Iterator<Item = Result<Row>> + 'r)>,
-    read: VecDeque<Row>,
-    bytes: usize,
-    needs_more: bool,
-}
-
-impl<'r> Ahead<'r> {
-    fn new(rows: Rows<'r>) -> Self {
-        Self { rest: rows.fuse(), read: VecDeque::new(), bytes: 0, needs_more: false }
-    }
-
-    /// `observe` is given each row as it is read, and returns whether it needs to see further ones.
-    fn next(&mut self, mut observe: impl FnMut(&Row) -> bool) -> Result<Option<Row>> {
-        let size =
-            |row: &Row| size_of::<Row>() + row.cells.iter().map(|cell| size_of::<String>() + cell.len()).sum::<usize>();
-        while self.read.is_empty() || (self.needs_more && self.bytes < MAX_TOTAL_BYTES / 2) {
-            let Some(row) = self.rest.next().transpose()? else { break };
-            self.needs_more = observe(&row);
-            self.bytes += size(&row);
-            self.read.push_back(row);
-        }
-        Ok(self.read.pop_front().inspect(|row| self.bytes -= size(row)))
-    }
-}
-
-pub(crate) fn read_table(mut table: Table<'_>, collector: &mut Collector<'_>) -> Result<()> {
+pub(crate) fn read_table(table: Table, collector: &mut Collector<'_>) -> Result<()> {
     let options = collector.options;
-    table.warn_of_title(options, &mut collector.imported.warnings);
+    if !table.above.is_empty() {
+        collector.warn(format!("{}: left out, above the table", place(&table.above)));
+    }
+    let report = Report::recognise(&table.header.cells, options);
+    if let Some(question) = table.question.clone().filter(|_| report.is_none()) {
+        return Err(question.into());
+    }
     notation::check_as_written(&table.header.cells, options).map_err(|why| at(table.header.line, why))?;
-    if let Some(report) = Report::recognise(&table.header.cells, &table.sample, options) {
-        return read_report(report, &table.header, &mut table.sample.into_iter().map(Ok).chain(table.rest), collector);
+    match report {
+        Some(report) => read_report(report, table, collector),
+        None => read_items(table, collector),
     }
-    table.check_header(options, &mut collector.imported.warnings)?;
-    collector.imported.columns = table.header.cells.iter().filter(|cell| !cell.trim().is_empty()).cloned().collect();
-    read_items(&table.header, table.sample, &mut table.rest, collector)
 }
 
-/// Reads a table that is not a report. `first` are the rows that were read ahead.
-fn read_items(header: &Row, first: Vec<Row>, rest: Rows<'_>, collector: &mut Collector<'_>) -> Result<()> {
-    let options = collector.options;
-    let (names, renamed) = columns::distinct_names(&header.cells, options).map_err(|why| at(header.line, why))?;
-    let mut columns = Columns::new(&names, options, collector.family).map_err(|why| at(header.line, why))?;
-    for row in &first {
-        columns.adopt_unnamed(&row.cells);
+/// Reads a table that is not a report.
+fn read_items(Table { header, body, layout: known, .. }: Table, collector: &mut Collector<'_>) -> Result<()> {
+    let (options, family, mut layout) = (collector.options, collector.family, known.clone().unwrap_or_default());
+    let columns_of = |headings: &[Option<String>], data: &[usize]| {
+        let (names, renamed) = headings::distinct_names(headings, options).map_err(|why| at(header.line, why))?;
+        Ok::<_, ImportError>((
+            Columns::new(&names, data, options, family).map_err(|why| at(header.line, why))?,
+            renamed,
+        ))
+    };
+    collector.imported.columns = header.cells.iter().filter(|cell| !cell.trim().is_empty()).cloned().collect();
+    if layout.skips_sections {
+        collector.imported.choices.fall_back(Cause::Section, Choice::Skip);
     }
+    let choices = &collector.imported.choices;
+    layout.skips_sections = choices.of_cause(Cause::Section) == Some(Choice::Skip);
+
+    // Which columns there are depends on the items, and which rows are items depends on the key.
+    let (named, _) = columns_of(&headings::completed(&header, &[]), &[])?;
+    let Sorted { items, mut doubts, summary } = sorting::sort(&header, body, &named, choices);
+    let mut questions = Vec::new();
+    let data = headings::data_columns((&header, &items), (options, family), &mut layout, &mut questions);
+    let (columns, renamed) = columns_of(&headings::completed(&header, &items), &data)?;
+    questions.extend(ask_for_earlier_key(&header, &columns, options));
+    questions.extend(ask_about_shared_keys(&items, &columns, options));
     collector.imported.notes.push(columns.describe());
-    for heading in columns.padded() {
-        collector.warn(at(header.line, format!("the space at the start of {heading:?} is part of the member's name")));
-    }
-    for warning in renamed {
+    collector.imported.warnings.extend(summary);
+    for warning in columns
+        .padded()
+        .map(|name| format!("the space at the start of {name:?} is part of the member's name"))
+        .chain(renamed)
+    {
         collector.warn(at(header.line, warning));
     }
-    // Some programs end every row but the header with a delimiter.
-    let width = first.iter().map(|row| row.cells.len()).filter(|width| *width >= header.cells.len()).min();
-    let width = width.unwrap_or(header.cells.len());
-    let (mut totals, mut faults) = (Totals::new(header.cells.len(), columns.keys.clone()), Faults::default());
-    // Set while all faults are in the rows below this line, and those could be a footer.
-    let mut last_item = None;
-    let mut rows = first.into_iter().map(Ok).chain(rest);
-    let mut rows = Ahead::new(&mut rows);
-    while !faults.is_full() {
-        let row = match rows.next(|row| columns.observe(row, &mut collector.notation)) {
-            Ok(Some(row)) => row,
-            Err(error) if faults.is_empty() => return Err(error),
-            _ => break,
-        };
-        if row.filled().map(|cell| cell.trim_start_matches('\u{feff}')).eq(header.filled()) {
-            collector.warn(at(row.line, "repeats the header and was skipped"));
-            continue;
-        }
-        if row.is_rule() {
-            collector.warn(at(row.line, "is only a drawn line and was skipped"));
-            continue;
-        }
-        // MS-DOS programs end a file with Ctrl-Z.
-        if row.cells == ["\u{1a}"] {
-            continue;
-        }
-        let verdict = totals.judge(&row);
-        if verdict == Verdict::Doubtful {
-            collector.warn(at(row.line, "may be a total but is read as an item; remove the row if it is one"));
-        }
-        // Saving a shifted row in a spreadsheet removes its extra cell.
-        if totals.reaches_further(&row) && has_split_value(&row, true) {
-            collector.warn(at(row.line, "its values may be in the wrong columns, as if a delimiter had split one"));
-        }
-        let mut read = Ok(());
-        if !(verdict == Verdict::Total && options.skips_totals) {
-            read = check_width(&row, header, width, options).map_err(Fault::from);
-            read = read.and_then(|()| read_item(&row, &columns, collector));
-        }
-        if read.is_ok() || row.filled().count() >= header.filled().count() {
-            last_item = (read.is_ok() && faults.is_empty()).then_some(row.line);
-        }
-        match read {
-            Err(Fault { message, .. }) if verdict == Verdict::Total => {
-                let option = options.syntax.name(SKIP_TOTALS);
-                let message = format!("looks like a total, which {option} leaves out: {message}");
-                faults.add(row.line, Fault { message, cause: option });
-            }
-            Err(fault) => faults.add(row.line, fault),
-            Ok(()) => {}
-        }
-        totals.count(row, verdict);
+
+    for row in &items {
+        columns.observe(row, &mut collector.notation);
     }
+    let mut faults = Faults::default();
+    for row in items {
+        let (read, open) = (read_item(&row, &columns, collector), collector.notation.take_doubts());
+        let Err(fault) = read else { continue };
+        for cause in &open {
+            doubts.note(*cause, row.line, || ShownRow::of(&row));
+        }
+        if open.is_empty() && faults.add(row.line, fault) {
+            break;
+        }
+    }
+    questions.extend(doubts.questions(options.syntax));
     if !faults.is_empty() {
-        if let Some(why) = missing_heading(&names, options).filter(|_| columns.index_of("payload").is_none()) {
-            return Err(at(header.line, why));
-        }
-        let footer = last_item.map(|line| {
-            let option = options.syntax.with(LAST_ROW, &line.to_string());
-            at(line, format!("if the lines below it are a footer, set {option}")).message
-        });
-        return Err(ImportError::new(faults.describe().into_iter().chain(footer).collect::<Vec<_>>().join("\n")));
+        let message =
+            missing_heading(&columns, options).map_or_else(|| faults.describe(), |why| at(header.line, why).message);
+        return Err(ImportError { questions, ..ImportError::new(message) });
     }
-    collector.imported.table = Some(columns.table(&collector.notation));
-    let doubt = columns.check_names(options, &collector.imported.jobs).map_err(|why| at(header.line, why))?;
-    collector.imported.warnings.splice(..0, totals.warning(options).into_iter().chain(doubt));
+    let mut table = columns.table(&collector.notation);
+    (table.layout, table.sheet) = (known.map(|_| layout), options.sheet.clone());
+    (collector.imported.table, collector.imported.questions) = (Some(table), questions);
     Ok(())
 }
 
+/// Asks if the table is given no key, although it has the key columns of an earlier import.
+fn ask_for_earlier_key(header: &Row, columns: &Columns, options: &Options) -> Option<Question> {
+    if !columns.keys.is_empty() || options.wants_no_key() {
+        return None;
+    }
+    let is_heading = |column: &String| header.filled().any(|heading| normalized(heading) == normalized(column));
+    let mut earlier = options.earlier.iter().map(|table| &table.key_columns);
+    let keys = earlier.find(|keys| !keys.is_empty() && keys.iter().all(is_heading))?;
+    let names = keys.iter().map(|column| format!("{column:?}")).collect::<Vec<_>>().join(" and ");
+    let entries: Vec<_> = keys.iter().map(|column| format!("key={column}")).collect();
+    let entries: Vec<_> = entries.iter().map(|entry| (MAP, entry.as_str())).collect();
+    let text = format!(
+        "line {}: earlier files had their keys in {names}, but this one has none. Which is right?",
+        header.line
+    );
+    let question = Question::new(text, [header]).offer("Use the same key", options.syntax, &entries);
+    Some(question.offer("No key, so a row that has changed is added again", options.syntax, &[(MAP, "key=")]))
+}
+
+/// Asks if different rows have one key, unless the options say whether keys may repeat.
+fn ask_about_shared_keys(items: &[Row], columns: &Columns, options: &Options) -> Option<Question> {
+    if options.defaults.unique.is_some() || options.replaces_failed || columns.index_of("unique").is_some() {
+        return None;
+    }
+    let (mut first_rows, mut shared) = (HashMap::new(), Vec::new());
+    for row in items.iter().filter(|row| columns.keys.iter().any(|key| row.has_cell(*key))) {
+        let key: Vec<_> = columns.keys.iter().map(|key| row.cell(*key).trim()).collect();
+        let first: &Row = first_rows.entry(key).or_insert(row);
+        shared.extend((!row.repeats(first)).then_some((first, row)));
+    }
+    let lines: Vec<_> = shared.iter().map(|(_, row)| row.line).collect();
+    let mut shown: Vec<_> = shared.iter().take(SHOWN_ROWS).flat_map(|(first, row)| [*first, *row]).collect();
+    shown.sort_by_key(|row| row.line);
+    shown.dedup_by_key(|row| row.line);
+    let doubt = "the key is that of an earlier row with other values. Choose a further key column, or else:";
+    let question = Question::new(format!("{}: {doubt}", place(Some(&lines).filter(|lines| !lines.is_empty())?)), shown);
+    let question = question.offer("Leave them out, and record them as conflicts", options.syntax, &[(UNIQUE, "")]);
+    Some(question.offer("Add them, and let keys repeat", options.syntax, &[(REPEATED_KEYS, "")]))
+}
+
 /// The cause of every row's fault, if the schema requires a column that the table lacks.
-fn missing_heading(headings: &[String], options: &Options) -> Option<String> {
-    let member = types::required_members(options).find(|member| headings.iter().all(|heading| heading != member))?;
-    let [header_row, columns] = [HEADER_ROW, COLUMNS].map(|option| options.syntax.name(option));
-    Some(format!(
-        "{member:?} is required by the queue's schema, but the headings are {headings:?}; rename one, give the header's \
-         line with {header_row}, or if the file has no header, name the columns with {columns}"
-    ))
+fn missing_heading(columns: &Columns, options: &Options) -> Option<String> {
+    let headings: Vec<_> = columns.headings().collect();
+    let member = types::required_members(options).find(|member| !headings.contains(member))?;
+    let [header_row, names] = [HEADER_ROW, COLUMNS].map(|option| options.syntax.name(option));
+    columns.index_of("payload").is_none().then(|| {
+        format!(
+            "{member:?} is required by the queue's schema, but the headings are {headings:?}; rename one, give the header's \
+             line with {header_row}, or if the file has no header, name the columns with {names}"
+        )
+    })
 }
 
 fn read_item(row: &Row, columns: &Columns, collector: &mut Collector<'_>) -> Result<(), Fault> {
-    let item = columns.item(row, &mut collector.notation)?;
+    let mut item = columns.item(row, &mut collector.notation)?;
     if [&item.key, &item.lane].into_iter().flatten().any(|text| text != text.trim()) {
         collector.warn(at(row.line, "the spaces around the key or lane are part of it"));
     }
@@ -165,21 +165,15 @@ fn read_item(row: &Row, columns: &Columns, collector: &mut Collector<'_>) -> Res
             return Err(Fault { message, cause: option });
         }
     }
+    if !headings.is_empty() {
+        item.unique = Some(item.key.is_some() && item.unique.or(collector.options.defaults.unique).unwrap_or(true));
+    }
     collector.push(item)?;
     collector.imported.rows.push(collector.notation.finish_row(row, &headings));
-    if collector.imported.jobs.last().and_then(|job| job.expires_at).is_some_and(|expiry| expiry < collector.now)
-        && let Some(heading) = columns.guessed_expiry(collector.options)
-    {
-        let option = collector.options.syntax.with(KEEP, heading);
-        return Err(format!(
-            "{heading:?} is in the past, so the item would expire at once; add {option} if it is business data"
-        )
-        .into());
-    }
     Ok(())
 }
 
-fn read_report(mut report: Report, header: &Row, rows: Rows<'_>, collector: &mut Collector<'_>) -> Result<()> {
+fn read_report(mut report: Report, Table { header, mut body, .. }: Table, collector: &mut Collector<'_>) -> Result<()> {
     if !report.ignored.is_empty() {
         let why = format!(
             "the columns {:?} are not imported; a member of the payload needs the prefix \"payload.\"",
@@ -188,15 +182,12 @@ fn read_report(mut report: Report, header: &Row, rows: Rows<'_>, collector: &mut
         collector.warn(at(header.line, why));
     }
     report.has_plain_numbers = collector.delimiter == Some(b',') && collector.options.decimal_mark.is_none();
-    let mut rows = Ahead::new(rows);
-    while let Some(row) = rows.next(|row| report.observe(row, &mut collector.notation))? {
-        if report.is_conflict(&row) {
-            continue;
-        }
-        if has_extra_values(&row, header) {
-            return Err(at(row.line, "has more cells than the header; quote cells that contain the delimiter"));
-        }
-        check_width(&row, header, header.cells.len(), collector.options)
+    body.retain(|row| !report.is_conflict(row) && collector.imported.choices.of_line(row.line) != Some(Choice::Skip));
+    for row in &body {
+        report.observe(row, &mut collector.notation);
+    }
+    for row in body {
+        check_width(&row, &header, collector.options)
             .and_then(|()| report.item(&row, &mut collector.notation))
             .and_then(|item| collector.push_reported(item).map_err(|fault| fault.message))
             .map_err(|why| at(row.line, why))?;
@@ -205,39 +196,15 @@ fn read_report(mut report: Report, header: &Row, rows: Rows<'_>, collector: &mut
     Ok(())
 }
 
-fn has_extra_values(row: &Row, header: &Row) -> bool {
-    row.cells.iter().skip(header.cells.len()).any(|cell| !cell.trim().is_empty())
-}
-
-/// Refuses a row that has lost cells, or whose values an unquoted delimiter has shifted into its empty last columns.
-fn check_width(row: &Row, header: &Row, usual: usize, options: &Options) -> Result<(), String> {
-    let (count, headings) = (row.cells.len(), header.cells.len());
-    let needed = header.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1);
-    if row.is_sparse || has_extra_values(row, header) {
-        Ok(())
+/// Refuses a row of a report that has lost cells, or whose values an unquoted delimiter has shifted.
+fn check_width(row: &Row, header: &Row, options: &Options) -> Result<(), String> {
+    let (count, needed) = (if row.is_sparse { row.end().max(header.end()) } else { row.cells.len() }, header.end());
+    if count > header.cells.len() {
+        Err("has more cells than the header; quote cells that contain the delimiter".into())
     } else if count < needed {
         let option = options.syntax.name(DELIMITER);
         Err(format!("has {count} of the header's {needed} cells; complete or remove the row, or check {option}"))
-    } else if count > usual || (count > headings && has_split_value(row, false)) {
-        Err(format!(
-            "has {count} cells, but the header has {headings}, so its values may be in the wrong columns; quote cells \
-             that contain the delimiter, or remove the delimiter at the row's end"
-        ))
     } else {
         Ok(())
     }
-}
-
-fn has_split_value(row: &Row, may_be_whole: bool) -> bool {
-    row.cells.windows(2).any(|pair| is_split(&pair[0], &pair[1], may_be_whole))
-}
-
-/// Whether two cells look like the halves of `1,200.00` or of `Birch, Sons & Co`. A spreadsheet drops the `.00`.
-fn is_split(left: &str, right: &str, may_be_whole: bool) -> bool {
-    let is_thousands = left.parse::<i16>().is_ok_and(|number| (1..1_000).contains(&number.unsigned_abs()))
-        && right.parse::<f64>().is_ok()
-        && right.find('.').or(may_be_whole.then_some(right.len())) == Some(3);
-    is_thousands
-        || (left.ends_with(char::is_alphabetic)
-            && right.strip_prefix(' ').is_some_and(|rest| rest.starts_with(char::is_alphabetic)))
 }

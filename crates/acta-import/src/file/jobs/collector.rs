@@ -12,10 +12,9 @@ use super::report;
 use crate::file::cells::notation::Notation;
 use crate::file::errors::{Fault, Result, warn};
 use crate::file::options::Options;
+use crate::file::questions::Choices;
+use crate::file::reading::MAX_TOTAL_BYTES;
 use crate::file::syntax::KEEP;
-
-/// All items are in memory until they are added in one transaction.
-pub(super) const MAX_TOTAL_BYTES: usize = 512 << 20;
 
 /// Checks items and collects them.
 pub(crate) struct Collector<'o> {
@@ -32,7 +31,10 @@ pub(crate) struct Collector<'o> {
 
 impl<'o> Collector<'o> {
     pub(crate) fn new(options: &'o Options, family: Family, now: Timestamp) -> Result<Self> {
-        let (notation, imported) = (Notation::new(options)?, Imported::default());
+        let (notation, imported) = (
+            Notation::new(options)?,
+            Imported { choices: Choices::new(options)?, syntax: options.syntax, ..Imported::default() },
+        );
         Ok(Self { options, family, now, notation, delimiter: None, bytes: 0, dependencies: 0, imported })
     }
 

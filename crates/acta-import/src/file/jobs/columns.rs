@@ -1,18 +1,15 @@
 //! Which columns become fields of an item, and which its payload.
 
-use std::collections::{HashMap, HashSet};
-
-use acta_core::model::JobSpec;
 use acta_core::{Error, Family, Json, Name, Span};
 use acta_ops::items::NewItem;
 
 use crate::ImportTable;
 use crate::file::cells::notation::{self, Given, Notation};
-use crate::file::cells::types::{self, ColumnType, Kind};
+use crate::file::cells::types::{ColumnType, Kind};
 use crate::file::errors::Fault;
-use crate::file::options::{EXACT, LOOSE, Options, field_like, is_known, normalized};
+use crate::file::options::{EXACT, LOOSE, NO_KEY, Options, field_like, normalized};
 use crate::file::reading::{MAX_COLUMNS, Row};
-use crate::file::syntax::{HEADER_ROW, JOB_NAME, KEEP, MAP, Syntax};
+use crate::file::syntax::{KEEP, MAP, Syntax};
 use crate::spelling::{MAX_KEY_PARTS, join_key};
 
 /// Fields that only a mapping sets, so that a column of the same name stays in the payload.
@@ -27,37 +24,6 @@ const RECORDED: usize = 100;
 pub(super) fn times_of(item: &mut NewItem) -> impl Iterator<Item = (&'static str, usize, &mut String)> {
     let times = TIMES.into_iter().zip([&mut item.run_at, &mut item.expires_at, &mut item.scheduled_at]);
     times.filter_map(|((field, column), text)| Some((field, column, text.as_mut()?)))
-}
-
-/// The headings under which the columns are read, and a warning for each that differs from the file's.
-pub(crate) fn distinct_names(headings: &[String], options: &Options) -> Result<(Vec<String>, Vec<String>), String> {
-    let (mut names, mut warnings) = (Vec::new(), Vec::new());
-    let (mut taken, mut counts) = (headings.iter().cloned().collect::<HashSet<_>>(), HashMap::new());
-    for heading in headings {
-        let (mut name, count) = (heading.clone(), counts.entry(heading).or_insert(0));
-        *count += 1;
-        if *count > 1 && !heading.trim().is_empty() {
-            if is_known(heading, options) {
-                return Err(format!("the column {heading:?} appears twice; rename one"));
-            }
-            while !taken.insert(name.clone()) {
-                name = format!("{heading}_{count}");
-                *count += usize::from(taken.contains(&name));
-            }
-            warnings.push(format!("the column {heading:?} appears again, and is read as {name:?}"));
-        } else if let Some(member) = types::resembled_member(heading, options) {
-            let is_required = ColumnType::of(member, options).is_some_and(|of| of.is_required)
-                || types::required_members(options).any(|required| required == member);
-            if is_required && taken.insert(member.into()) {
-                member.clone_into(&mut name);
-                warnings.push(format!("{heading:?} is read as {member:?}, which the schema requires"));
-            } else {
-                warnings.push(format!("{heading:?} is not checked, because the schema calls it {member:?}"));
-            }
-        }
-        names.push(name);
-    }
-    Ok((names, warnings))
 }
 
 struct Column {
@@ -85,21 +51,33 @@ pub(crate) struct Columns {
 }
 
 impl Columns {
-    pub(crate) fn new(headings: &[String], options: &Options, family: Family) -> Result<Self, String> {
-        let syntax = options.syntax;
-        let find = |option, wanted: &str| {
+    /// A column without a name is empty. The columns in `data` set no field by their headings.
+    pub(crate) fn new(
+        names: &[Option<String>],
+        data: &[usize],
+        options: &Options,
+        family: Family,
+    ) -> Result<Self, String> {
+        let (syntax, headings) =
+            (options.syntax, names.iter().map(|name| name.clone().unwrap_or_default()).collect::<Vec<_>>());
+        let find = |option: &str, wanted: &str| {
             let loosely = || headings.iter().position(|heading| normalized(heading) == normalized(wanted));
             let found = headings.iter().position(|heading| heading == wanted).or_else(loosely);
-            found.ok_or_else(|| format!("{} names {wanted:?}, but the columns are {headings:?}", syntax.name(option)))
+            found.ok_or_else(|| format!("{option} names {wanted:?}, but the columns are {headings:?}"))
         };
-        let mut kept = options.keep.iter().map(|column| find(KEEP, column)).collect::<Result<Vec<_>, _>>()?;
+        let mut kept =
+            options.keep.iter().map(|column| find(&syntax.name(KEEP), column)).collect::<Result<Vec<_>, _>>()?;
+        kept.extend(data);
+        kept.extend(
+            (0..headings.len()).filter(|index| options.wants_no_key() && field_like(&headings[*index]) == Some("key")),
+        );
         // A column that the schema declares is business data, even if it has the name of a field.
         let is_declared = |heading: &str| ColumnType::of(heading, options).is_some();
         kept.extend(
             (0..headings.len()).filter(|index| EXACT.contains(&&*headings[*index]) && is_declared(&headings[*index])),
         );
         let mut fields = Vec::new();
-        for entry in &options.map {
+        for entry in options.map.iter().filter(|entry| *entry != NO_KEY) {
             let mapped = |field| MAPPED.into_iter().find(|known| normalized(known) == normalized(field));
             let parsed =
                 entry.split_once('=').and_then(|(field, column)| Some((field_like(field).or(mapped(field))?, column)));
@@ -115,7 +93,7 @@ impl Columns {
                         [&LOOSE[..], &EXACT, &MAPPED].concat().join(", ")
                     )
                 })?;
-            fields.push((field, find(MAP, column)?));
+            fields.push((field, find(&syntax.with(MAP, field), column)?));
         }
         // A key must not depend on the order of the options or of the columns.
         let mut keys: Vec<_> = fields.iter().filter(|(field, _)| *field == "key").map(|(_, index)| *index).collect();
@@ -155,26 +133,24 @@ impl Columns {
                 declared: ColumnType::of(heading, options),
                 in_payload: kept.contains(&index)
                     || (is_declared(heading) && !has_payload)
-                    || !(is_consumed || heading.trim().is_empty()),
+                    || (!is_consumed && names[index].is_some()),
             }
         };
         Ok(Self { all: headings.iter().enumerate().map(column).collect(), fields, keys, family, syntax })
-    }
-
-    /// Keeps the only column without a heading if it has values, as the index column of a data frame does.
-    pub(crate) fn adopt_unnamed(&mut self, cells: &[String]) {
-        let mut unnamed = self.all.iter_mut().enumerate().filter(|(_, column)| column.heading.trim().is_empty());
-        if let (Some((index, column)), None) = (unnamed.next(), unnamed.next()) {
-            column.in_payload |= cells.get(index).is_some_and(|cell| !cell.trim().is_empty());
-        }
     }
 
     pub(crate) fn index_of(&self, field: &str) -> Option<usize> {
         self.fields.iter().find(|(own, _)| *own == field).map(|(_, index)| *index)
     }
 
-    pub(crate) fn heading_of(&self, field: &str) -> Option<&str> {
-        self.index_of(field).map(|index| self.all[index].heading.as_str())
+    pub(crate) fn headings(&self) -> impl Iterator<Item = &str> {
+        self.all.iter().map(|column| column.heading.as_str())
+    }
+
+    /// Whether a column's cells must be of a type, because the schema or a field asks for that.
+    pub(crate) fn is_typed(&self, index: usize) -> bool {
+        let is_checked = |(field, at): &(&str, usize)| *at == index && !["key", "lane"].contains(field);
+        self.all[index].kind() != Kind::Text || self.fields.iter().any(is_checked)
     }
 
     pub(crate) fn key_headings(&self) -> Vec<&str> {
@@ -190,23 +166,14 @@ impl Columns {
         table
     }
 
-    /// Records what a row's cells show about each column's notation. Returns whether later rows are needed to resolve
-    /// an ambiguous cell.
-    pub(crate) fn observe(&self, row: &Row, notation: &mut Notation<'_>) -> bool {
+    /// Records what a row's cells show about each column's notation.
+    pub(crate) fn observe(&self, row: &Row, notation: &mut Notation<'_>) {
         for (index, column) in self.all.iter().enumerate().filter(|(index, _)| !row.is_typed(*index)) {
             notation.observe(index, column.kind(), row.cell(index));
         }
         for (field, column) in TIMES {
             notation.observe(column, Kind::DateTime, self.index_of(field).map_or("", |index| row.cell(index)));
         }
-        notation.awaits_evidence()
-    }
-
-    /// A heading that sets the expiry only by resemblance, and may be business data.
-    pub(crate) fn guessed_expiry(&self, options: &Options) -> Option<&str> {
-        let heading = self.heading_of("expiresAt")?;
-        let is_mapped = options.map.iter().any(|entry| normalized(entry).starts_with("expiresat="));
-        (heading != "expiresAt" && !is_mapped).then_some(heading)
     }
 
     /// The headings of payload members that start with a space, which is hard to see.
@@ -217,10 +184,7 @@ impl Columns {
 
     pub(crate) fn describe(&self) -> String {
         if self.fields.is_empty() {
-            return format!(
-                "no column sets a field; to find the items by a key, use {}",
-                self.syntax.with(MAP, "key=COLUMN")
-            );
+            return "no column sets a field, and the items have no key".into();
         }
         let fields: Vec<_> = self
             .fields
@@ -231,24 +195,12 @@ impl Columns {
     }
 
     pub(crate) fn item(&self, row: &Row, notation: &mut Notation<'_>) -> Result<NewItem, Fault> {
-        let cells = &row.cells;
-        let has_no_heading = |index: usize| {
-            self.all.get(index).is_none_or(|column| !column.in_payload && column.heading.trim().is_empty())
-        };
-        if let Some(index) = (0..cells.len()).find(|index| has_no_heading(*index) && !cells[*index].trim().is_empty()) {
-            return Err(format!(
-                "cell {} has no heading; add one, quote cells that contain the delimiter, or set {}",
-                index + 1,
-                self.syntax.name(HEADER_ROW)
-            )
-            .into());
-        }
         let mut item = NewItem::default();
         for (field, index) in &self.fields {
             let heading = &self.all[*index].heading;
             // Under the exact heading, a key or lane stays as typed, so that it matches earlier imports.
             let value = if heading == field { row.cell(*index) } else { row.cell(*index).trim() };
-            self.set(&mut item, field, value).map_err(|why| Fault {
+            set_field(&mut item, field, value, self.family).map_err(|why| Fault {
                 message: format!(
                     "column {heading:?}: {why}; if the column is business data, add {}",
                     self.syntax.with(KEEP, heading)
@@ -272,7 +224,8 @@ impl Columns {
     }
 
     fn payload(&self, row: &Row, notation: &mut Notation<'_>) -> Result<Json, Fault> {
-        let mut json = String::from("{");
+        // It reads on after a fault, so that all of the row's doubts are asked at once.
+        let (mut json, mut fault) = (String::from("{"), None);
         for (index, column) in self.all.iter().enumerate().filter(|(_, column)| column.in_payload) {
             let (member, text) = (column.heading.as_str(), row.cell(index));
             let (kind, is_plain, is_literal) = (column.kind(), row.is_typed(index), row.is_literal(index));
@@ -282,61 +235,39 @@ impl Columns {
                 Some(_) => continue,
                 None => {
                     let cell = Given { column: index, member, text, kind, is_plain, is_literal };
-                    notation.value(cell, |why| format!("column {member:?}: {why}"))?
+                    let value = notation.value(cell, |why| format!("column {member:?}: {why}"));
+                    value.map_err(|own| fault.get_or_insert(own)).unwrap_or_default()
                 }
             };
             json.extend([if json.len() > 1 { "," } else { "" }, &column.member, ":", &value]);
         }
-        Json::new(json + "}").map_err(|error| error.to_string().into())
+        fault.map_or_else(|| Json::new(json + "}").map_err(|error| error.to_string().into()), Err)
     }
+}
 
-    fn set(&self, item: &mut NewItem, field: &str, cell: &str) -> Result<(), Error> {
-        let text = cell.trim();
-        let wrong = |expected: &str| Error::invalid("value", cell, format!("is not {expected}"));
-        let boolean = || notation::boolean(text).map(Some).ok_or_else(|| wrong("true or false"));
-        let whole = text.strip_suffix(".0").unwrap_or(text);
-        match field {
-            "payload" => item.payload = Some(Json::new(cell)?),
-            _ if text.is_empty() => {}
-            "key" => item.key = Some(cell.into()),
-            "lane" => item.lane = Some(cell.into()),
-            "unique" => item.unique = boolean()?,
-            "retryable" => item.retryable = boolean()?,
-            "maxAttempts" => item.max_attempts = Some(whole.parse().map_err(|_| wrong("a whole number"))?),
-            "runAt" => item.run_at = Some(text.into()),
-            "expiresAt" => item.expires_at = Some(text.into()),
-            "scheduledAt" => item.scheduled_at = Some(text.into()),
-            "name" => item.name = Some(Name::new("job name", text)?.to_string()),
-            "lease" => item.lease = Some(text.parse::<Span>()?.to_string()),
-            _ => {
-                let priority = whole.parse().map_err(|_| wrong("a number from 0 to 100"))?;
-                acta_core::model::check_priority(self.family, priority)?;
-                item.priority = Some(priority);
-            }
+pub(super) fn set_field(item: &mut NewItem, field: &str, cell: &str, family: Family) -> Result<(), Error> {
+    let text = cell.trim();
+    let wrong = |expected: &str| Error::invalid("value", cell, format!("is not {expected}"));
+    let boolean = || notation::boolean(text).map(Some).ok_or_else(|| wrong("true or false"));
+    let whole = text.strip_suffix(".0").unwrap_or(text);
+    match field {
+        "payload" => item.payload = Some(Json::new(cell)?),
+        _ if text.is_empty() => {}
+        "key" => item.key = Some(cell.into()),
+        "lane" => item.lane = Some(cell.into()),
+        "unique" => item.unique = boolean()?,
+        "retryable" => item.retryable = boolean()?,
+        "maxAttempts" => item.max_attempts = Some(whole.parse().map_err(|_| wrong("a whole number"))?),
+        "runAt" => item.run_at = Some(text.into()),
+        "expiresAt" => item.expires_at = Some(text.into()),
+        "scheduledAt" => item.scheduled_at = Some(text.into()),
+        "name" => item.name = Some(Name::new("job name", text)?.to_string()),
+        "lease" => item.lease = Some(text.parse::<Span>()?.to_string()),
+        _ => {
+            let priority = whole.parse().map_err(|_| wrong("a number from 0 to 100"))?;
+            acta_core::model::check_priority(family, priority)?;
+            item.priority = Some(priority);
         }
-        Ok(())
     }
-
-    /// Refuses or warns of a `name` column that probably holds the names of people or things, and not of jobs.
-    pub(crate) fn check_names(&self, options: &Options, jobs: &[JobSpec]) -> Result<Option<String>, String> {
-        let is_confirmed = options.map.iter().any(|entry| normalized(entry).starts_with("name="));
-        if self.index_of("name").is_none() || is_confirmed || jobs.is_empty() {
-            return Ok(None);
-        }
-        let mut names = jobs.iter().filter_map(|job| Some(job.name.as_ref()?.as_str()));
-        let distinct: HashSet<_> = names.clone().collect();
-        let (keep, confirm) = (self.syntax.with(KEEP, "name"), self.syntax.with(MAP, "name=name"));
-        let advice = format!("add {keep} if it is business data, or {confirm}");
-        if let Some(default) = options.defaults.name.as_deref().filter(|default| !distinct.contains(default)) {
-            return Err(format!(
-                "the column \"name\" overrides {} in every row; {advice}",
-                self.syntax.with(JOB_NAME, default)
-            ));
-        }
-        let are_varied = distinct.len() > (jobs.len() / 2).clamp(2, 20);
-        let example = names.find(|name| are_varied || name.starts_with(char::is_uppercase));
-        Ok(example.map(|name| {
-            format!("the column \"name\" leaves the payload, and {name:?} becomes a job name that a robot must run; {advice}")
-        }))
-    }
+    Ok(())
 }

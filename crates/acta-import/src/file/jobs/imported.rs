@@ -1,17 +1,21 @@
-//! What a file has given.
+//! What a file has given, and the last questions before it is added.
 
-use acta_core::Namespace;
+use acta::ops::Restart;
 use acta_core::model::JobSpec;
 
-use crate::file::errors::{ImportError, Outline, Result};
-use crate::file::options::normalized;
-use crate::file::syntax::{MAP, REPLACE_FAILED, Syntax};
+use crate::file::errors::ImportError;
+use crate::file::outline::{Outline, ShownRow};
+use crate::file::questions::{Cause, Choice, Choices, Doubts, Question, place};
+use crate::file::syntax::{REPLACE_FAILED, Syntax};
 use crate::matching::SheetRow;
+use crate::records::table::Cells;
 use crate::{Exported, ImportMapping, ImportRequest, ImportTable, Importer};
 
 #[derive(Debug, Default)]
 pub struct Imported {
+    /// While a question is open, only those that are certain.
     pub jobs: Vec<JobSpec>,
+    pub questions: Vec<Question>,
     /// For a report: the job that each item was exported from. Otherwise empty.
     pub origins: Vec<Option<Exported>>,
     /// For a table: the row of each item.
@@ -26,17 +30,93 @@ pub struct Imported {
     /// Which columns became fields.
     pub notes: Vec<String>,
     pub warnings: Vec<String>,
+    pub(crate) choices: Choices,
+    pub(crate) syntax: Syntax,
+}
+
+/// What the sender wants done with the items.
+#[derive(Clone, Debug, Default)]
+pub struct Intent {
+    pub replaces_failed: bool,
+    /// What becomes of the saved steps of a replaced job.
+    pub steps: Restart,
+    /// An idempotency key, and the digest of the request.
+    pub key_and_digest: Option<(String, String)>,
+}
+
+/// `indexes` are in ascending order.
+fn remove<T>(list: &mut Vec<T>, indexes: &[usize]) {
+    let mut counted = 0..;
+    list.retain(|_| counted.next().is_none_or(|index| indexes.binary_search(&index).is_err()));
 }
 
 impl Imported {
-    /// Takes the jobs, as a request to add them or to replace failed ones.
-    pub fn request(&mut self, replaces_failed: bool) -> ImportRequest {
+    /// Items that do not come from a file.
+    pub fn of(jobs: Vec<JobSpec>) -> Self {
+        Self { jobs, ..Self::default() }
+    }
+
+    /// Takes the jobs, as a request to add them or to replace failed ones. The inner error has every open question.
+    pub async fn request(
+        &mut self,
+        queue: &Importer,
+        intent: &Intent,
+    ) -> acta_core::Result<Result<ImportRequest, ImportError>> {
+        if let Err(refusal) = self.check_copies(queue, intent) {
+            return Ok(Err(refusal));
+        }
         let mut request = ImportRequest::new(std::mem::take(&mut self.jobs));
+        request.key_and_digest.clone_from(&intent.key_and_digest);
         if let Some(name) = &self.file_name {
             request =
                 request.imported_from(name, &self.sha256).with_rows(std::mem::take(&mut self.rows), self.table.take());
         }
-        if replaces_failed { request.replacing_failed(self.origins.clone()) } else { request }
+        if intent.replaces_failed {
+            request = request.replacing_failed(self.origins.clone()).with_steps(&intent.steps);
+        }
+        if self.choices.of_cause(Cause::Repeat) != Some(Choice::Take) {
+            let repeats = queue.repeats(&request).await?;
+            self.settle_repeats(&mut request, &repeats);
+        }
+        Ok(self.check_answered().map(|()| request))
+    }
+
+    /// Fails with the open questions, if there are any.
+    pub fn check_answered(&mut self) -> Result<(), ImportError> {
+        if self.questions.is_empty() {
+            return Ok(());
+        }
+        let (questions, outline) = (std::mem::take(&mut self.questions), self.outline.take().map(Box::new));
+        Err(ImportError { questions, outline, message: String::new() })
+    }
+
+    /// Leaves out the rows with these indexes, or asks about them.
+    fn settle_repeats(&mut self, request: &mut ImportRequest, repeats: &[usize]) {
+        let Some(file) = &mut request.file else { return };
+        // The items of a JSON file are counted instead.
+        let line = |index: usize| file.rows.get(index).map_or(index as u64 + 1, |row| row.line);
+        let choice = |index: usize| self.choices.of_line(line(index)).or(self.choices.of_cause(Cause::Repeat));
+        let (mut doubts, mut skipped) = (Doubts::default(), Vec::new());
+        for &index in repeats.iter().filter(|index| **index < request.jobs.len()) {
+            let show = || {
+                let cells = Cells::of(&request.jobs[index].payload);
+                let texts: Vec<_> = cells.0.keys().map(|column| cells.text(column)).collect();
+                ShownRow::new(line(index), texts.iter().map(String::as_str))
+            };
+            match choice(index) {
+                None => doubts.note(Cause::Repeat, line(index), show),
+                Some(Choice::Skip) => skipped.push(index),
+                Some(Choice::Take) => {}
+            }
+        }
+        self.questions.extend(doubts.questions(self.syntax));
+        if !skipped.is_empty() {
+            let lines: Vec<_> = skipped.iter().map(|index| line(*index)).collect();
+            self.warnings.push(format!("{}: left out as {}", place(&lines), Cause::Repeat.noun()));
+            remove(&mut request.jobs, &skipped);
+            remove(&mut file.rows, &skipped);
+            request.origins.iter_mut().for_each(|origins| remove(origins, &skipped));
+        }
     }
 
     /// Keeps the mapping for the queue if the file was a table, and not a report. The items are added by then, so a
@@ -48,35 +128,20 @@ impl Imported {
         queue.remember_mapping(mapping).await.err().map(|error| format!("the mapping was not remembered: {error}"))
     }
 
-    /// Warns of what the user probably did not intend, and refuses to add a queue's own jobs again. `mapping` is the
-    /// one that the queue remembers.
-    pub fn check_intent(
-        &mut self,
-        queue: &Namespace,
-        replaces_failed: bool,
-        mapping: Option<&ImportMapping>,
-        syntax: Syntax,
-    ) -> Result<()> {
-        if !self.origins.is_empty() && !replaces_failed {
-            let (option, own) = (syntax.name(REPLACE_FAILED), format!("{}-item-", queue.name()));
-            if self.origins.iter().flatten().any(|origin| origin.id.as_str().starts_with(&own)) {
-                return Err(ImportError::new(format!(
-                    "this is a report of the same queue, whose items would be added twice; {option} corrects the failed \
-                     ones, or clear the ids to add copies"
-                )));
-            }
-            self.warnings
-                .push(format!("the rows of this report become new items; {option} corrects the failed ones instead"));
+    /// Refuses to add a queue's own jobs again from its report, and warns if a report is added to another queue.
+    fn check_copies(&mut self, queue: &Importer, intent: &Intent) -> Result<(), ImportError> {
+        if self.origins.is_empty() || intent.replaces_failed {
+            return Ok(());
         }
-        let keys = mapping.map_or_default(|mapping| mapping.columns_of("key"));
-        let is_heading = |column: &&str| self.columns.iter().any(|heading| normalized(heading) == normalized(column));
-        if !keys.is_empty() && keys.iter().all(is_heading) && self.jobs.iter().all(|job| job.key.is_none()) {
-            let columns = keys.iter().map(|column| format!("{column:?}")).collect::<Vec<_>>().join(" and ");
-            let options =
-                keys.iter().map(|column| syntax.with(MAP, &format!("key={column}"))).collect::<Vec<_>>().join(" ");
-            self.warnings
-                .push(format!("earlier files had their keys in {columns}, but these items have none; add {options}"));
+        let (option, own) = (self.syntax.name(REPLACE_FAILED), format!("{}-item-", queue.namespace().name()));
+        if self.origins.iter().flatten().any(|origin| origin.id.as_str().starts_with(&own)) {
+            return Err(ImportError::new(format!(
+                "this is a report of the same queue, whose items would be added twice; {option} corrects the failed \
+                 ones, or clear the ids to add copies"
+            )));
         }
+        self.warnings
+            .push(format!("the rows of this report become new items; {option} corrects the failed ones instead"));
         Ok(())
     }
 }

@@ -22,8 +22,8 @@ fn describe(error: &serde_json::Error, line: u64, text: &str) -> ImportError {
 }
 
 /// Whether the start of a file is that of a report.
-pub(crate) fn is_report(start: &[u8]) -> bool {
-    String::from_utf8_lossy(start).trim_start().lines().next().and_then(report::of_json).is_some()
+pub(crate) fn is_report(start: &str) -> bool {
+    start.trim_start().lines().next().and_then(report::of_json).is_some()
 }
 
 pub(crate) fn read_lines(input: impl Read, collector: &mut Collector<'_>) -> Result<()> {

@@ -3,11 +3,14 @@
 mod body;
 mod collector;
 mod columns;
+mod headings;
 mod imported;
 pub(crate) mod json;
+mod oddities;
 mod report;
+mod sorting;
 mod totals;
 
 pub(crate) use body::read_table;
 pub(crate) use collector::Collector;
-pub use imported::Imported;
+pub use imported::{Imported, Intent};

@@ -17,7 +17,6 @@ use crate::file::reading::Row;
 use crate::reports::layout::{
     CONFLICT, FIXED, SAMPLES, TRUNCATED, TYPES, WORKBOOK_TYPES, dropped_separators, unguarded,
 };
-use crate::spelling::lone_separator;
 
 /// A row of a report: the item, and the job that it was exported from.
 pub(crate) type Reported = (NewItem, Option<Exported>);
@@ -86,7 +85,6 @@ pub(crate) struct Report {
     declared: HashMap<String, ColumnType>,
     /// Whether the file is still in the notation of the export, so that `1.200` has a decimal point.
     pub(crate) has_plain_numbers: bool,
-    has_ambiguous_number: bool,
 }
 
 fn is_below(heading: &str, name: &str) -> bool {
@@ -94,8 +92,8 @@ fn is_below(heading: &str, name: &str) -> bool {
 }
 
 impl Report {
-    /// Recognises a report even if columns were moved, deleted or added. `first` holds its first rows.
-    pub(crate) fn recognise(headings: &[String], first: &[Row], options: &Options) -> Option<Self> {
+    /// Recognises a report even if columns were moved, deleted or added.
+    pub(crate) fn recognise(headings: &[String], options: &Options) -> Option<Self> {
         let has = |wanted: &str| headings.iter().any(|heading| heading == wanted);
         let member = |(index, heading): (usize, &String)| Some((heading.strip_prefix("payload.")?.to_owned(), index));
         let members: Vec<_> = headings.iter().enumerate().filter_map(member).collect();
@@ -115,19 +113,14 @@ impl Report {
             || (!members.is_empty() && ignored.is_empty() && !is_mapped && (has("id") || has("key")));
         let declared =
             members.iter().filter_map(|(name, _)| Some((name.clone(), ColumnType::of(name, options)?))).collect();
-        let mut report = Self {
+        let report = Self {
             headings: headings.to_vec(),
             members,
             known_types: HashMap::new(),
             ignored,
             declared,
             has_plain_numbers: false,
-            has_ambiguous_number: false,
         };
-        for row in first.iter().filter(|_| is_report) {
-            // A bad cell is reported when its row is read.
-            let _ = report.member_types(&row.cells);
-        }
         is_report.then_some(report)
     }
 
@@ -160,8 +153,8 @@ impl Report {
         Ok(Some(types))
     }
 
-    /// Records what a row shows about the file's notation. Returns whether an ambiguous cell needs later rows.
-    pub(crate) fn observe(&mut self, row: &Row, notation: &mut Notation<'_>) -> bool {
+    /// Records what a row shows about the file's notation.
+    pub(crate) fn observe(&mut self, row: &Row, notation: &mut Notation<'_>) {
         // A bad cell is reported when its row is read.
         let _ = self.member_types(&row.cells);
         for (member, column) in &self.members {
@@ -172,10 +165,8 @@ impl Report {
                 || self.known_types.get(member).is_some_and(|name| name == "number")
             {
                 self.has_plain_numbers &= !cell.contains(',');
-                self.has_ambiguous_number |= lone_separator(cell).is_some();
             }
         }
-        (self.has_plain_numbers && self.has_ambiguous_number) || notation.awaits_evidence()
     }
 
     pub(crate) fn item(&mut self, row: &Row, notation: &mut Notation<'_>) -> Result<Reported, String> {

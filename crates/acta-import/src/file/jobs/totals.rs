@@ -1,8 +1,8 @@
 //! Rows that sum up other rows. A word alone proves nothing, because a customer can be called Total.
 
-use crate::file::options::{Options, normalized};
+use super::oddities::Survey;
+use crate::file::options::normalized;
 use crate::file::reading::Row;
-use crate::file::syntax::SKIP_TOTALS;
 use crate::spelling;
 
 const WORDS: [&str; 16] = [
@@ -27,10 +27,12 @@ const WORDS: [&str; 16] = [
 const TOLERANCE: f64 = 0.011;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(super) enum Verdict {
     Item,
-    /// It may be a total, but is never left out.
+    /// It has some signs of a total.
     Doubtful,
+    /// It has only the word and a number, which is not the sum.
+    WrongTotal,
     Total,
 }
 
@@ -41,18 +43,22 @@ type Sums = [f64; 2];
 struct Column {
     /// How many items have a value in it.
     filled: usize,
+    /// Nearly all rows fill it, apart from those that are labelled as totals.
+    is_required: bool,
     overall: Sums,
+    /// Of the rows that a filter shows.
+    visible: Sums,
     since_total: Sums,
 }
 
 /// Follows the rows of a table.
-pub(crate) struct Totals {
+pub(super) struct Totals<'t> {
+    survey: &'t Survey<'t>,
     columns: Vec<Column>,
-    key_columns: Vec<usize>,
+    key_columns: &'t [usize],
     items: usize,
     items_since_total: usize,
-    previous: Vec<String>,
-    lines: Vec<u64>,
+    previous: Option<&'t Row>,
 }
 
 fn amounts(cell: &str) -> [Option<f64>; 2] {
@@ -74,55 +80,62 @@ fn is_label(cell: &str) -> bool {
     words.next().into_iter().chain(words.next_back()).any(is_word)
 }
 
-impl Totals {
-    pub(crate) fn new(width: usize, key_columns: Vec<usize>) -> Self {
-        let columns = vec![Column::default(); width];
-        Self { columns, key_columns, items: 0, items_since_total: 0, previous: Vec::new(), lines: Vec::new() }
+impl<'t> Totals<'t> {
+    pub(super) fn new(survey: &'t Survey<'t>, key_columns: &'t [usize]) -> Self {
+        let is_unlabelled = |row: &&Row| row.width() > 1 && !row.filled().any(is_label);
+        let gappy: Vec<_> =
+            survey.rows.iter().filter(|row| row.width() < survey.columns.len()).filter(is_unlabelled).collect();
+        let column = |index| {
+            let lacking = gappy.iter().filter(|row| !row.has_cell(index)).count();
+            Column { is_required: lacking <= 1.max(survey.rows.len() / 10), ..Column::default() }
+        };
+        let columns = (0..survey.columns.len()).map(column).collect();
+        Self { survey, columns, key_columns, items: 0, items_since_total: 0, previous: None }
     }
 
-    pub(crate) fn judge(&self, row: &Row) -> Verdict {
+    pub(super) fn judge(&self, row: &Row) -> Verdict {
         let cells = || row.cells.iter().map(|cell| cell.trim()).take(self.columns.len()).enumerate();
         let filled = || cells().filter(|(_, cell)| !cell.is_empty());
-
-        // An empty cell where every item so far has a value.
-        let is_gap = |index: usize| {
-            self.items > 0 && self.columns[index].filled == self.items && row.cell(index).trim().is_empty()
+        // An empty cell where every item so far has one, and most rows do.
+        let is_gap = |index: &usize| {
+            self.columns[*index].filled == self.items && self.survey.is_common(*index) && !row.has_cell(*index)
         };
-        let gap = (0..self.columns.len()).find(|index| is_gap(*index));
-        let label = row.cells.iter().take(self.columns.len()).position(|cell| is_label(cell));
-        if label.is_none() && gap.is_none() {
+        let gaps: Vec<_> = (0..self.columns.len()).filter(is_gap).collect();
+        let label = cells().position(|(_, cell)| is_label(cell));
+        if label.is_none() && gaps.is_empty() {
             return Verdict::Item;
         }
         let others = || filled().filter(|(index, _)| Some(*index) != label);
         let texts: Vec<_> = others().filter(|(_, cell)| amounts(cell) == [None; 2]).collect();
         let has_own_text =
-            texts.iter().any(|(index, cell)| self.previous.get(*index).is_none_or(|above| above.trim() != *cell));
+            texts.iter().any(|(index, cell)| self.previous.is_none_or(|above| above.cell(*index).trim() != *cell));
         let has_key =
             !self.key_columns.is_empty() && self.key_columns.iter().all(|key| others().any(|(index, _)| index == *key));
         let numbers = others().count() - texts.len();
         // The sum of one row is only a repeated value, which needs more evidence.
-        let fewest = if gap.is_some() && label.is_some() { 1 } else { 2 };
+        let fewest = if !gaps.is_empty() && label.is_some() { 1 } else { 2 };
         let sums = others().filter(|(index, cell)| self.is_sum(*index, cell, fewest)).count();
-        // An empty last cell is too common to count by itself.
-        let has_inner_gap = gap.is_some_and(|gap| filled().any(|(index, _)| index > gap));
+        let counts =
+            others().filter(|(_, cell)| [self.items, self.items_since_total].map(Ok).contains(&cell.parse())).count();
+        let adds_up = sums > 0 && sums + if label.is_some() { counts } else { 0 } >= numbers;
+        let is_nameless =
+            numbers > 0 && texts.is_empty() && gaps.iter().any(|gap| !self.survey.columns[*gap].has_values);
         let starts_with_word = filled().next().is_some_and(|(_, cell)| is_word(&normalized(cell)));
-        let adds_up = sums > 0 && sums == numbers && (label.is_some() || has_inner_gap || texts.is_empty());
-        // The word and one number, as when an amount was corrected but its total was not.
-        let is_bare = starts_with_word && has_inner_gap && texts.is_empty() && numbers == 1 && self.items > 1;
-        let signs = [label.is_some(), has_inner_gap, sums > 0 && sums == numbers, gap.is_some() && texts.is_empty()];
-        if (adds_up || is_bare) && !has_own_text && !has_key {
+        // An empty last cell is too common to count by itself, and so is one in a column that other items leave empty.
+        let has_inner_gap = gaps.iter().any(|gap| *gap < row.end() && self.columns[*gap].is_required);
+        let is_titled = label.is_some() && texts.len() <= usize::from(starts_with_word);
+        let has_signs = (label.is_some() && sums > 0) || (starts_with_word && texts.is_empty());
+        if has_key {
+            if label.is_some() && sums > 0 { Verdict::Doubtful } else { Verdict::Item }
+        } else if adds_up && !has_own_text && (label.is_some() || is_nameless) {
             Verdict::Total
-        } else if starts_with_word || signs.into_iter().filter(|sign| *sign).count() > 1 {
+        } else if starts_with_word && texts.is_empty() && numbers > 0 && (has_inner_gap || numbers == 1) {
+            Verdict::WrongTotal
+        } else if has_signs || (has_inner_gap && (adds_up || is_nameless || is_titled)) {
             Verdict::Doubtful
         } else {
             Verdict::Item
         }
-    }
-
-    /// Whether a row is the first to fill the last column.
-    pub(crate) fn reaches_further(&self, row: &Row) -> bool {
-        let is_unused = self.items > 0 && self.columns.last().is_some_and(|last| last.filled == 0);
-        is_unused && !row.cell(self.columns.len() - 1).trim().is_empty()
     }
 
     /// Whether a cell is the sum of at least `fewest` items: of all so far, or of those since the last total.
@@ -132,40 +145,28 @@ impl Totals {
             pairs.any(|(amount, sum)| amount.is_some_and(|amount| amount != 0.0 && (amount - sum).abs() < TOLERANCE))
         };
         let column = &self.columns[index];
-        (self.items >= fewest && is_in(column.overall))
+        (self.items >= fewest && (is_in(column.overall) || is_in(column.visible)))
             || (self.items_since_total >= fewest && is_in(column.since_total))
     }
 
-    pub(crate) fn count(&mut self, row: Row, verdict: Verdict) {
-        if verdict == Verdict::Total {
-            self.lines.push(row.line);
+    pub(super) fn count(&mut self, row: &'t Row, verdict: Verdict) {
+        if matches!(verdict, Verdict::Total | Verdict::WrongTotal) {
             self.items_since_total = 0;
             self.columns.iter_mut().for_each(|column| column.since_total = Sums::default());
             return;
         }
-        for (column, cell) in self.columns.iter_mut().zip(&row.cells) {
-            // A doubtful row must not make its gaps look usual.
-            column.filled += usize::from(!cell.trim().is_empty() || verdict == Verdict::Doubtful);
-            for (mark, amount) in amounts(cell).into_iter().enumerate() {
-                column.overall[mark] += amount.unwrap_or(0.0);
-                column.since_total[mark] += amount.unwrap_or(0.0);
+        // Neither a doubtful row nor the title of a section may make its gaps look usual.
+        let is_usual = verdict == Verdict::Item && row.width() > 1;
+        for (index, column) in self.columns.iter_mut().enumerate() {
+            column.filled += usize::from(row.has_cell(index) || !is_usual);
+            for (mark, amount) in amounts(row.cell(index)).map(|amount| amount.unwrap_or(0.0)).into_iter().enumerate() {
+                column.overall[mark] += amount;
+                column.visible[mark] += if row.is_hidden { 0.0 } else { amount };
+                column.since_total[mark] += amount;
             }
         }
         self.items += 1;
         self.items_since_total += 1;
-        self.previous = row.cells;
-    }
-
-    /// Names every total, however many there are.
-    pub(crate) fn warning(&self, options: &Options) -> Option<String> {
-        let lines = self.lines.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-        let option = options.syntax.name(SKIP_TOTALS);
-        Some(match (self.lines.len(), options.skips_totals) {
-            (0, _) => return None,
-            (1, true) => format!("line {lines}: left out as a total"),
-            (_, true) => format!("lines {lines}: left out as totals"),
-            (1, false) => format!("line {lines}: looks like a total but is read as an item; {option} leaves it out"),
-            (_, false) => format!("lines {lines}: look like totals but are read as items; {option} leaves them out"),
-        })
+        self.previous = Some(row);
     }
 }

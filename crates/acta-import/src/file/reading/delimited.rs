@@ -1,14 +1,9 @@
 //! CSV and its relatives: quoting and line numbers.
 
-use std::io::{BufRead, BufReader, Read};
-
 use csv_core::ReadFieldResult;
 
-use super::encoding::CellDecoder;
 use super::{MAX_COLUMNS, MAX_ROW_BYTES, Row};
 use crate::file::errors::{Result, at};
-use crate::file::options::Options;
-use crate::file::syntax::ENCODING;
 use crate::spelling::{is_value, unguarded};
 
 /// How a file separates its cells.
@@ -22,47 +17,26 @@ pub(crate) struct Dialect {
 }
 
 /// Wraps the CSV parser, which accepts any input, and checks each cell's raw bytes to refuse broken quotes.
-pub(crate) struct Rows<R> {
-    input: R,
+pub(crate) struct Rows<'t> {
+    input: &'t [u8],
     parser: csv_core::Reader,
     delimiter: u8,
     skips_spaces: bool,
-    decoder: CellDecoder,
     line: u64,
     /// The last byte that was counted for `line`.
     previous: u8,
-    raw: Vec<u8>,
+    raw: &'t [u8],
     cell: Vec<u8>,
 }
 
-impl<R: Read> Rows<BufReader<R>> {
-    pub(crate) fn of(input: R, dialect: Dialect, options: &Options) -> Self {
-        let decoder = CellDecoder { is_utf8: options.encoding.as_ref().map(|_| true), syntax: options.syntax };
-        Self { skips_spaces: dialect.is_spaced, decoder, ..Self::new(BufReader::new(input), dialect.delimiter) }
+impl<'t> Rows<'t> {
+    pub(crate) fn of(text: &'t str, dialect: Dialect) -> Self {
+        Self { skips_spaces: dialect.is_spaced, ..Self::new(text, dialect.delimiter) }
     }
 
-    /// What there is to say about the rows that were read.
-    pub(crate) fn warning(&self) -> Option<String> {
-        let option = self.decoder.syntax.name(ENCODING);
-        (self.decoder.is_utf8 == Some(false))
-            .then(|| format!("the file is not UTF-8 and was read as Windows-1252; {option} selects another encoding"))
-    }
-}
-
-impl<R: BufRead> Rows<R> {
-    pub(crate) fn new(input: R, delimiter: u8) -> Self {
-        let parser = csv_core::ReaderBuilder::new().delimiter(delimiter).build();
-        Self {
-            input,
-            parser,
-            delimiter,
-            skips_spaces: false,
-            decoder: CellDecoder::default(),
-            line: 1,
-            previous: 0,
-            raw: Vec::new(),
-            cell: Vec::new(),
-        }
+    pub(crate) fn new(text: &'t str, delimiter: u8) -> Self {
+        let (input, parser) = (text.as_bytes(), csv_core::ReaderBuilder::new().delimiter(delimiter).build());
+        Self { input, parser, delimiter, skips_spaces: false, line: 1, previous: 0, raw: &[], cell: Vec::new() }
     }
 
     fn count_lines(&mut self, range: std::ops::Range<usize>) {
@@ -73,18 +47,16 @@ impl<R: BufRead> Rows<R> {
     }
 
     /// Fills `raw` and `cell`, but stops early after `budget` bytes.
-    fn read_cell(&mut self, budget: usize) -> Result<ReadFieldResult> {
-        self.raw.clear();
+    fn read_cell(&mut self, budget: usize) -> ReadFieldResult {
+        let (start, mut output) = (self.input, [0; 256]);
         self.cell.clear();
-        let mut output = [0; 256];
         loop {
-            let input = self.input.fill_buf()?;
-            let (result, consumed, written) = self.parser.read_field(input, &mut output);
-            self.raw.extend_from_slice(&input[..consumed]);
+            let (result, consumed, written) = self.parser.read_field(self.input, &mut output);
+            self.input = &self.input[consumed..];
+            self.raw = &start[..start.len() - self.input.len()];
             self.cell.extend_from_slice(&output[..written]);
-            self.input.consume(consumed);
             if matches!(result, ReadFieldResult::Field { .. } | ReadFieldResult::End) || self.raw.len() > budget {
-                return Ok(result);
+                return result;
             }
         }
     }
@@ -92,15 +64,16 @@ impl<R: BufRead> Rows<R> {
     fn read_row(&mut self) -> Result<Option<Row>> {
         let (mut row, mut budget) = (Row::default(), MAX_ROW_BYTES);
         loop {
-            while self.skips_spaces && !row.cells.is_empty() && self.input.fill_buf()?.starts_with(b" ") {
-                self.input.consume(1);
+            while self.skips_spaces && !row.cells.is_empty() && self.input.starts_with(b" ") {
+                self.input = &self.input[1..];
             }
-            let result = self.read_cell(budget)?;
+            let result = self.read_cell(budget);
             let mut start = 0;
             if row.cells.is_empty() {
                 start = self.raw.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
+                let line = self.line;
                 self.count_lines(0..start);
-                row.line = self.line;
+                (row.line, row.follows_blank) = (self.line, self.line > line);
             }
             let too_long =
                 || at(row.line, "the row has more than 4 MiB or 16,384 cells; check for a quote that is never closed");
@@ -113,7 +86,7 @@ impl<R: BufRead> Rows<R> {
                     "the quote opened here is never closed at the end of its cell; close it, and write a quote inside a cell as \"\"",
                 ));
             }
-            let cell = self.decoder.decode(&self.cell).map_err(|why| at(self.line, why))?;
+            let cell = String::from_utf8_lossy(&self.cell).into_owned();
             // In quotes, only a number needs a guard, and other text may be meant as it stands.
             let is_guarded = unguarded(&cell) != cell && (self.raw[start] == b'=' || is_value(unguarded(&cell)));
             row.cells.push(if is_guarded { unguarded(&cell).into() } else { cell });
@@ -125,7 +98,7 @@ impl<R: BufRead> Rows<R> {
     }
 }
 
-impl<R: BufRead> Iterator for Rows<R> {
+impl Iterator for Rows<'_> {
     type Item = Result<Row>;
 
     fn next(&mut self) -> Option<Self::Item> {

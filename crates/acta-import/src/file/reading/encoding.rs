@@ -1,51 +1,53 @@
 //! Character encodings.
 
+use std::borrow::Cow;
 use std::io::Read;
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
+use encoding_rs::{Encoding, UTF_8};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
-use crate::file::errors::{ImportError, Result};
+use crate::file::errors::{ImportError, Result, at};
 use crate::file::options::Options;
-use crate::file::syntax::{ENCODING, Syntax};
+use crate::file::syntax::ENCODING;
 
-/// Converts UTF-16 or a named encoding to UTF-8 and drops a byte order mark. Other bytes pass unchanged.
-pub(crate) fn transcoded<R: Read>(start: &[u8], input: R, options: &Options) -> Result<impl Read + use<R>> {
-    let encoding = match (options.encoding.as_deref(), start) {
-        (Some(label), _) => Some(Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(|| {
-            ImportError::new(format!(
-                "{} {label:?} is unknown; try utf-8, windows-1250 or shift_jis",
-                options.syntax.name(ENCODING)
-            ))
-        })?),
-        (None, [1..=127, 0, ..]) => Some(UTF_16LE),
-        (None, [0, 1..=127, ..]) => Some(UTF_16BE),
-        (None, _) => None,
+/// The detector is slow, so it gets only so many of the lines that are not ASCII.
+const SAMPLED_LINES: usize = 2_000;
+/// Where a few characters leave a doubt, this top-level domain makes the detector prefer Windows-1252.
+const WESTERN: &[u8] = b"de";
+
+pub(crate) fn given(options: &Options) -> Result<Option<&'static Encoding>> {
+    let named = |label: &str| {
+        Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(|| {
+            let option = options.syntax.name(ENCODING);
+            ImportError::new(format!("{option} {label:?} is unknown; try utf-8, windows-1250 or shift_jis"))
+        })
     };
+    options.encoding.as_deref().map(named).transpose()
+}
+
+/// JSON as UTF-8, from the encoding that is given or that a byte order mark names.
+pub(crate) fn transcoded(input: impl Read, given: Option<&'static Encoding>) -> impl Read {
     // Decoding UTF-8 here would hide damage behind replacement characters.
-    let encoding = encoding.filter(|encoding| *encoding != UTF_8);
-    Ok(DecodeReaderBytesBuilder::new().encoding(encoding).utf8_passthru(true).strip_bom(true).build(input))
+    let encoding = given.filter(|encoding| *encoding != UTF_8);
+    DecodeReaderBytesBuilder::new().encoding(encoding).utf8_passthru(true).strip_bom(true).build(input)
 }
 
-/// Decodes cells as UTF-8 or Windows-1252. The first cell that is not ASCII decides.
-#[derive(Default)]
-pub(crate) struct CellDecoder {
-    pub(crate) is_utf8: Option<bool>,
-    pub(crate) syntax: Syntax,
-}
-
-impl CellDecoder {
-    pub(crate) fn decode(&mut self, bytes: &[u8]) -> std::result::Result<String, String> {
-        if bytes.contains(&0) {
-            return Err("this is binary data, not text; save the file as CSV in UTF-8 or as .xlsx".into());
+/// The text of a CSV file.
+pub(crate) fn decode<'b>(bytes: &'b [u8], options: &Options) -> Result<Cow<'b, str>> {
+    let encoding = given(options)?.unwrap_or_else(|| {
+        let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
+        let lines = bytes.split_inclusive(|byte| b"\r\n".contains(byte));
+        for line in lines.filter(|line| !line.is_ascii()).take(SAMPLED_LINES) {
+            detector.feed(line, false);
         }
-        let text = std::str::from_utf8(bytes);
-        if !bytes.is_ascii() && *self.is_utf8.get_or_insert(text.is_ok()) != text.is_ok() {
-            return Err(format!(
-                "the file mixes UTF-8 with another encoding; save it as UTF-8 or set {}",
-                self.syntax.name(ENCODING)
-            ));
-        }
-        Ok(text.map_or_else(|_| WINDOWS_1252.decode_without_bom_handling(bytes).0.into_owned(), Into::into))
-    }
+        detector.feed(b"\n", true);
+        detector.guess(Some(WESTERN), Utf8Detection::Allow)
+    });
+    let (text, encoding, is_damaged) = encoding.decode(bytes);
+    let Some(start) = text.find(|character| character == '\0' || (is_damaged && character == '\u{fffd}')) else {
+        return Ok(text);
+    };
+    let (line, option) = (text[..start].matches('\n').count() as u64 + 1, options.syntax.name(ENCODING));
+    Err(at(line, format!("this is not text in {}; save the file as CSV in UTF-8, or set {option}", encoding.name())))
 }

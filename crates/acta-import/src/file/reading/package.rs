@@ -1,5 +1,6 @@
 //! A workbook's ZIP archive: size limits, repairs, and the parts that the workbook library does not read.
 
+use std::collections::HashSet;
 use std::io::{BufReader, Cursor, Read};
 use std::sync::Arc;
 
@@ -57,8 +58,8 @@ fn align_time_stamps(bytes: &mut [u8]) -> Result<()> {
     Ok(())
 }
 
-/// The number of the first hidden row that has a value, and the count of such rows in the sheet.
-pub(crate) fn hidden_rows(bytes: &[u8], sheet: &str) -> Result<Option<(u64, usize)>> {
+/// The lines of the sheet's hidden rows.
+pub(crate) fn hidden_rows(bytes: &[u8], sheet: &str) -> Result<HashSet<u64>> {
     let (mut id, mut target) = (None, None);
     visit(bytes, "xl/workbook.xml", |name, element| {
         id = id.take().or_else(|| {
@@ -68,14 +69,13 @@ pub(crate) fn hidden_rows(bytes: &[u8], sheet: &str) -> Result<Option<(u64, usiz
     visit(bytes, "xl/_rels/workbook.xml.rels", |_, element| {
         target = target.take().or_else(|| attribute(element, "Target").filter(|_| attribute(element, "Id") == id));
     })?;
-    let Some(target) = target else { return Ok(None) };
-    let (mut line, mut is_hidden, mut found) = (0_u64, false, None);
+    let Some(target) = target else { return Ok(HashSet::new()) };
+    let (mut line, mut found) = (0_u64, HashSet::new());
     visit(bytes, &target.strip_prefix('/').map_or_else(|| format!("xl/{target}"), Into::into), |name, element| {
         if name == "row" {
             line = attribute(element, "r").and_then(|number| number.parse().ok()).unwrap_or(line.saturating_add(1));
-            is_hidden = attribute(element, "hidden").is_some_and(|flag| flag == "1" || flag == "true");
-        } else if matches!(name, "v" | "t") && std::mem::take(&mut is_hidden) {
-            found.get_or_insert((line, 0)).1 += 1;
+            let is_hidden = attribute(element, "hidden").is_some_and(|flag| flag == "1" || flag == "true");
+            found.extend(is_hidden.then_some(line));
         }
     })?;
     Ok(found)

@@ -1,38 +1,38 @@
 //! `.xlsx` workbooks.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
 use std::sync::Arc;
 
 use calamine::{DataRef, Dimensions, Reader, Sheet, SheetType, SheetVisible, Xlsx};
 
 use super::package::{self, damaged};
-use super::{MAX_COLUMNS, MAX_ROW_BYTES, Row, Rows, masks};
-use crate::file::errors::{ImportError, Result, at, warn};
+use super::{MAX_COLUMNS, MAX_ROW_BYTES, Row, load, masks};
+use crate::file::errors::{ImportError, Result, at};
 use crate::file::options::Options;
+use crate::file::outline::Outline;
+use crate::file::questions::Question;
 use crate::file::syntax::SHEET;
 
 type Workbook = Xlsx<Cursor<Arc<[u8]>>>;
 
-/// Gives the rows and the warnings about them to `take`.
-pub(crate) fn read(
-    input: impl Read,
-    options: &Options,
-    take: impl FnOnce(Rows<'_>, Vec<String>) -> Result<()>,
-) -> Result<()> {
+/// The rows of the chosen sheet. It gives the names of all sheets to the `outline`.
+pub(crate) fn read(input: impl Read, options: &Options, outline: &mut Outline) -> Result<Vec<Row>> {
     let bytes = package::read(input)?;
     let mut workbook = Xlsx::new(Cursor::new(Arc::clone(&bytes))).map_err(damaged)?;
     let sheets = workbook.sheets_metadata().to_vec();
-    let Some(sheet) = choose_sheet(sheets, options, |name| has_data(&mut workbook, name))? else {
-        return Ok(());
+    let Some(sheet) = choose_sheet(sheets, options, outline, |name| has_data(&mut workbook, name))? else {
+        return Ok(Vec::new());
     };
-    let mut warnings = Vec::new();
-    check_cells(&mut workbook, &sheet, &mut warnings)?;
-    warn_of_hidden_rows(package::hidden_rows(&bytes, &sheet)?, &mut warnings);
+    check_formulas(&mut workbook, &sheet)?;
+    let merged = workbook.merge_cells_by_sheet_name(&sheet).map_err(damaged)?;
+    let hidden = package::hidden_rows(&bytes, &sheet)?;
     let mut reader = workbook.worksheet_cells_reader(&sheet).map_err(damaged)?;
     let mut next = reader.next_cell_with_style_id().map_err(damaged)?;
     let mut read_row = || {
         let Some(index) = next.as_ref().map(|(cell, _)| cell.get_position().0) else { return Ok(None) };
-        let (mut row, mut bytes) = (sparse_row(index), 0);
+        let (mut row, mut bytes) = (sparse_row(index, hidden.contains(&(u64::from(index) + 1))), 0);
         while let Some((cell, style)) = next.take_if(|(cell, _)| cell.get_position().0 == index) {
             let column = cell.get_position().1 as usize;
             let format = reader.styles().get(style).and_then(|style| style.number_format.as_ref());
@@ -42,11 +42,11 @@ pub(crate) fn read(
         }
         Ok(Some(row))
     };
-    take(&mut std::iter::from_fn(|| read_row().transpose()), warnings)
+    load(with_merged(std::iter::from_fn(|| read_row().transpose()), merged), options.last_row)
 }
 
-pub(crate) fn sparse_row(index: u32) -> Row {
-    Row { line: u64::from(index) + 1, is_sparse: true, ..Row::default() }
+pub(crate) fn sparse_row(index: u32, is_hidden: bool) -> Row {
+    Row { line: u64::from(index) + 1, is_sparse: true, is_hidden, ..Row::default() }
 }
 
 /// Adds a cell with its number format to a row, whose cells have `bytes` so far.
@@ -73,30 +73,38 @@ pub(crate) fn put(
     Ok(())
 }
 
-/// `hidden` is the line of the first hidden row that has a value, and the number of such rows.
-pub(crate) fn warn_of_hidden_rows(hidden: Option<(u64, usize)>, warnings: &mut Vec<String>) {
-    if let Some((first, count)) = hidden {
-        let why =
-            format!("rows that are hidden or filtered out are read too: {count}; delete those that are not items");
-        warn(warnings, at(first, why));
-    }
+/// Gives each row the value of the cells that are merged down over it. A row that has no cell of its own stays blank.
+pub(crate) fn with_merged(
+    rows: impl Iterator<Item = Result<Row>>,
+    mut ranges: Vec<Dimensions>,
+) -> impl Iterator<Item = Result<Row>> {
+    ranges.retain(|range| range.start.0 < range.end.0);
+    ranges.sort_by_key(|range| Reverse(range.start));
+    // By column: the last line of a range, its text, and whether that is typed.
+    let mut open = BTreeMap::<usize, (u64, String, bool)>::new();
+    rows.map(move |row| {
+        let mut row = row?;
+        open.retain(|_, (last, ..)| *last >= row.line);
+        for (&column, (_, text, is_typed)) in open.iter().filter(|_| !row.cells.is_empty()).collect::<Vec<_>>() {
+            if !row.has_cell(column) {
+                row.cells.resize(row.cells.len().max(column + 1), String::new());
+                row.cells[column].clone_from(text);
+                row.typed.extend(is_typed.then_some(column));
+            }
+        }
+        row.typed.sort_unstable();
+        while let Some(Dimensions { start, end }) = ranges.pop_if(|range| u64::from(range.start.0) < row.line) {
+            let column = start.1 as usize;
+            if u64::from(start.0) + 1 == row.line && row.has_cell(column) {
+                open.insert(column, (u64::from(end.0) + 1, row.cell(column).into(), row.is_typed(column)));
+            }
+        }
+        Ok(row)
+    })
 }
 
-pub(crate) fn warn_of_merged_cells(ranges: &[Dimensions], warnings: &mut Vec<String>) {
-    for range in ranges.iter().filter(|range| range.start.0 < range.end.0) {
-        warn(
-            warnings,
-            at(
-                u64::from(range.start.0) + 1,
-                "a merged cell gives its value only to this row; unmerge and fill it if the rows below need it",
-            ),
-        );
-    }
-}
-
-/// Reports cells that a spreadsheet program shows with a value although the file stores none.
-fn check_cells(workbook: &mut Workbook, sheet: &str, warnings: &mut Vec<String>) -> Result<()> {
-    warn_of_merged_cells(&workbook.merge_cells_by_sheet_name(sheet).map_err(damaged)?, warnings);
+/// Refuses cells that a spreadsheet program shows with a value although the file stores none.
+fn check_formulas(workbook: &mut Workbook, sheet: &str) -> Result<()> {
     let mut reader = workbook.worksheet_cells_reader(sheet).map_err(damaged)?;
     while let Some(cell) = reader.next_cell_with_formula().map_err(damaged)? {
         if cell.formula.is_some() && cell.value == DataRef::Empty {
@@ -125,16 +133,14 @@ fn has_data(workbook: &mut Workbook, sheet: &str) -> Result<bool> {
 pub(crate) fn choose_sheet(
     sheets: Vec<Sheet>,
     options: &Options,
+    outline: &mut Outline,
     mut has_data: impl FnMut(&str) -> Result<bool>,
 ) -> Result<Option<String>> {
-    let option = options.syntax.name(SHEET);
+    outline.sheets = sheets.iter().map(|sheet| sheet.name.clone()).collect();
     if let Some(wanted) = &options.sheet {
-        let names: Vec<_> = sheets.into_iter().map(|sheet| sheet.name).collect();
-        let found = names.iter().find(|name| name.to_lowercase() == wanted.to_lowercase());
-        return found
-            .cloned()
-            .map(Some)
-            .ok_or_else(|| ImportError::new(format!("{option} {wanted:?} is not one of {names:?}")));
+        let found = outline.sheets.iter().find(|name| name.to_lowercase() == wanted.to_lowercase());
+        let missing = || format!("{} {wanted:?} is not one of {:?}", options.syntax.name(SHEET), outline.sheets);
+        return found.cloned().map(Some).ok_or_else(|| ImportError::new(missing()));
     }
     let mut filled = Vec::new();
     for sheet in sheets {
@@ -143,7 +149,11 @@ pub(crate) fn choose_sheet(
         }
     }
     if filled.len() > 1 {
-        return Err(ImportError::new(format!("the sheets {filled:?} all have data; choose one with {option}")));
+        let question = Question::new("several sheets have data. Which has the items?", []);
+        return Err(filled
+            .iter()
+            .fold(question, |question, name| question.offer(name, options.syntax, &[(SHEET, name)]))
+            .into());
     }
     Ok(filled.pop())
 }

@@ -6,23 +6,22 @@ use calamine::{Data, DataRef, Reader as _, Xls, XlsError, XlsOptions};
 
 use super::biff::{self, SheetFacts, protected};
 use super::package::{self, MAX_UNPACKED_BYTES, damaged, too_large};
-use super::{Rows, workbook};
+use super::{Row, load, workbook};
 use crate::file::errors::Result;
 use crate::file::options::Options;
+use crate::file::outline::Outline;
 
-/// Gives the rows and the warnings about them to `take`.
-pub(crate) fn read(
-    input: impl Read,
-    options: &Options,
-    take: impl FnOnce(Rows<'_>, Vec<String>) -> Result<()>,
-) -> Result<()> {
+/// Like [`workbook::read`].
+pub(crate) fn read(input: impl Read, options: &Options, outline: &mut Outline) -> Result<Vec<Row>> {
     let file = package::read_file(input)?;
     let (stream, mut records) = records_of(&file)?;
     let mut facts = biff::survey(&mut records)?;
     let sheets = open(&file, stream, &biff::with_only(&records, &facts, None))?.sheets_metadata().to_vec();
     let index_of = |name: &str| sheets.iter().position(|sheet| sheet.name == name).filter(|index| *index < facts.len());
     let has_data = |name: &str| Ok(index_of(name).is_some_and(|index| facts[index].has_cells));
-    let Some(sheet) = workbook::choose_sheet(sheets.clone(), options, has_data)? else { return Ok(()) };
+    let Some(sheet) = workbook::choose_sheet(sheets.clone(), options, outline, has_data)? else {
+        return Ok(Vec::new());
+    };
     let index = index_of(&sheet).ok_or_else(|| damaged("a sheet is missing or incomplete"))?;
     let mut workbook = open(&file, stream, &biff::with_only(&records, &facts, Some(index)))?;
     drop((file, records));
@@ -30,22 +29,16 @@ pub(crate) fn read(
     uncalculated.map_or(Ok(()), |cell| Err(workbook::uncalculated(cell)))?;
     let range = workbook.worksheet_range(&sheet).map_err(damaged)?;
     let (top, left) = range.start().unwrap_or_default();
-    let is_hidden =
-        |(row, cells): &(u32, &[Data])| hidden_rows.contains(row) && cells.iter().any(|cell| *cell != Data::Empty);
-    let mut hidden = (top..).zip(range.rows()).filter(is_hidden);
-    let hidden = hidden.next().map(|(first, _)| (u64::from(first) + 1, 1 + hidden.count()));
-    let mut warnings = Vec::new();
-    workbook::warn_of_merged_cells(&workbook.merge_cells_by_sheet_name(&sheet).map_err(damaged)?, &mut warnings);
-    workbook::warn_of_hidden_rows(hidden, &mut warnings);
+    let merged = workbook.merge_cells_by_sheet_name(&sheet).map_err(damaged)?;
     let read_row = |(index, cells): (u32, &[Data])| {
-        let (mut row, mut bytes) = (workbook::sparse_row(index), 0);
+        let (mut row, mut bytes) = (workbook::sparse_row(index, hidden_rows.contains(&index)), 0);
         for (column, cell) in (left..).zip(cells) {
             let format = formats.get(&(index, column)).map_or("", |format| format);
             workbook::put(&mut row, &mut bytes, (column as usize, &borrowed(cell), format))?;
         }
         Ok(row)
     };
-    take(&mut (top..).zip(range.rows()).map(read_row), warnings)
+    load(workbook::with_merged((top..).zip(range.rows()).map(read_row), merged), options.last_row)
 }
 
 /// The name and the contents of the file's stream that has the workbook.

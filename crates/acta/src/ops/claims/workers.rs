@@ -174,7 +174,8 @@ impl Queue {
     }
 
     /// The job names of its workers, even if the queue does not exist yet.
-    pub(crate) async fn names_of_workers(&self) -> Result<Vec<Name>> {
+    #[doc(hidden)]
+    pub async fn names_of_workers(&self) -> Result<Vec<Name>> {
         let records = NAMES.first(&self.ledger, &key(&self.namespace, ""), BATCH).await?;
         Ok(records.into_iter().flat_map(|record| record.value).collect())
     }

@@ -1,22 +1,20 @@
 //! `jobs add`, `jobs import` and `buildout add`.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{IsTerminal, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use acta::internal::Schema;
 use acta::internal::text::CountExt;
 use acta::ops::{Added, JobSpec, Restart};
-use acta_core::{Error, Family, Label, Namespace, State};
-use acta_import::file::{self, Format, Imported, Options, Syntax};
-use acta_import::{Change, Conflict, ImportMapping, ImportRequest, Importer};
-use acta_ops::items::{NewItem, Preview};
+use acta_core::{Error, Family, Label, State};
+use acta_import::file::{self, Imported, Intent, Syntax};
+use acta_import::{AddPreview, Change, Conflict, ImportMapping, Importer, SHOWN};
+use acta_ops::items::Preview;
 use anyhow::{Context, Result};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 
-use crate::args::{AddArgs, ImportArgs};
+use super::reading;
+use crate::args::AddArgs;
 use crate::commands::warn_of_namesakes;
 use crate::exit::{CliError, Exit};
 use crate::files::LocalFile;
@@ -36,50 +34,34 @@ pub(crate) async fn add(settings: &Settings, printer: &mut Printer, args: &AddAr
     if !args.replace_failed && steps != Restart::default() {
         return Err(CliError::new(Exit::Usage, "a choice of saved steps requires --replace-failed").into());
     }
-    let (remembered, schema) = match reading_rules(settings, &namespace, args).await {
-        Err(error) if args.import.remembered => return Err(error),
-        // Ignore the error: a dry run works without the ledger, and a real add meets it again or checks the schema.
-        rules => rules.unwrap_or_default(),
-    };
     let (mut imported, mapping) = match &args.from {
-        None => {
-            (Imported { jobs: vec![flags.into_job(settings.now())?], ..Imported::default() }, ImportMapping::default())
-        }
-        Some(path) => read(settings, printer, path, args, flags, remembered.as_ref(), schema)?,
+        None => (Imported::of(vec![flags.into_job(settings.now())?]), ImportMapping::default()),
+        Some(path) => reading::read(settings, printer, path, args, flags).await?,
     };
-    let (count, source) = (imported.jobs.len(), args.from.as_ref().map(|path| path.display().to_string()));
-    if count == 0 {
-        printer.complain("the input has no items; nothing was added");
-        return Ok(Exit::Done);
-    }
+    let (source, intent) =
+        (args.from.as_deref(), Intent { replaces_failed: args.replace_failed, steps, key_and_digest: None });
     if args.dry_run {
-        imported.jobs.iter().try_for_each(|job| job.check(namespace.family(), None))?;
-        // The values of a correction are not final before they are compared with the jobs.
-        if imported.origins.is_empty() || imported.rows.is_empty() || !args.replace_failed || printer.is_json() {
-            preview(printer, &imported.jobs)?;
-        } else {
-            printer.complain("dry run: nothing was changed");
-        }
-        match print_outcome(settings, printer, &namespace, &imported.request(args.replace_failed).with_steps(&steps))
-            .await
-        {
-            Err(error) if args.replace_failed || matches!(error.downcast_ref(), Some(Error::At { .. })) => {
-                return Err(with_location(error.downcast()?, source.as_deref()));
-            }
-            Err(error) => printer.complain(&format!("warning: existing keys were not checked: {error}")),
-            Ok(()) => {}
-        }
-        return Ok(Exit::Done);
+        return dry_run(settings, printer, args, imported, &intent).await.map(|()| Exit::Done);
     }
-    let queue = Importer::new(&args.why.on(&settings.open_or_make().await?)?, &namespace);
-    warn_of_namesakes(printer, &queue).await?;
+    // A file that is refused makes no ledger.
+    let asked = if source.is_some() { settings.open_quietly().await? } else { settings.open_or_make().await? };
+    let queue = Importer::new(&asked, &namespace);
     for file in &files {
         imported.jobs[0].attributes.attachments.push(file.upload(&queue).await?.id);
     }
-    let (keys, waiting) = (imported.jobs.iter().map(|job| job.key.clone()).collect::<Vec<_>>(), spinner(count));
-    let added = queue.add(imported.request(args.replace_failed).with_steps(&steps)).await;
+    let request = imported.request(&queue, &intent).await.map_err(|error| with_location(error, source))?;
+    let request = request.map_err(|error| reading::refusal(printer, source, &error))?;
+    if !reading::announce(printer, &imported, request.jobs()) {
+        return Ok(Exit::Done);
+    }
+    let ledger = if source.is_some() { settings.open_or_make().await? } else { asked };
+    let queue = Importer::new(&args.why.on(&ledger)?, &namespace);
+    warn_of_namesakes(printer, &queue).await?;
+    let keys: Vec<_> = request.jobs().iter().map(|job| job.key.clone()).collect();
+    let waiting = spinner(keys.len());
+    let added = queue.add(request).await;
     waiting.finish_and_clear();
-    let mut added = added.map_err(|error| with_location(error, source.as_deref()))?;
+    let mut added = added.map_err(|error| with_location(error, source))?;
     print_added(printer, &added.items, &keys, imported.file_name.is_some())
         .context("the items were added, but their ids could not be printed")?;
     if !files.is_empty() && added.items.iter().all(|item| !item.created) {
@@ -116,33 +98,58 @@ pub(crate) async fn add_for_worker(settings: &Settings, printer: &mut Printer, a
     Ok(exit)
 }
 
-/// The mapping that the queue remembers and its schema, if a file is read.
-async fn reading_rules(
-    settings: &Settings,
-    queue: &Namespace,
-    args: &AddArgs,
-) -> Result<(Option<ImportMapping>, Option<Schema>)> {
-    if args.from.is_none() {
-        return Ok((None, None));
-    }
-    let handle = Importer::new(&settings.open_quietly().await?, queue);
-    let mapping = handle.mapping().await?;
-    if args.import.remembered && mapping.is_none() {
-        let missing = CliError::new(Exit::Usage, format!("{} remembers no import options", queue.path()));
-        return Err(missing.hint("give the options once, with --remember").into());
-    }
-    Ok((mapping, handle.schema().await?))
-}
-
-async fn print_outcome(
+/// Shows the items, and what adding them would do. Without a ledger, it shows only the items.
+async fn dry_run(
     settings: &Settings,
     printer: &Printer,
-    queue: &Namespace,
-    request: &ImportRequest,
+    args: &AddArgs,
+    mut imported: Imported,
+    intent: &Intent,
 ) -> Result<()> {
-    let queue = Importer::new(&settings.open_quietly().await?, queue);
-    let outcome = queue.preview(request).await?;
-    warn_of_namesakes(printer, &queue).await?;
+    let (namespace, source, mut jobs) = (args.queue.the_namespace()?, args.from.as_deref(), imported.jobs.clone());
+    jobs.iter().try_for_each(|job| job.check(namespace.family(), None))?;
+    // The values of a report's corrections are not final before they are compared with the jobs.
+    let shows_items =
+        imported.origins.is_empty() || imported.rows.is_empty() || !args.replace_failed || printer.is_json();
+    let compared = async {
+        let queue = Importer::new(&settings.open_quietly().await?, &namespace);
+        let request = match imported.request(&queue, intent).await? {
+            Ok(request) => request,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        jobs = request.jobs().to_vec();
+        warn_of_namesakes(printer, &queue).await?;
+        anyhow::Ok(Ok(queue.preview(&request).await?))
+    };
+    let outcome = match compared.await {
+        Ok(outcome) => Some(outcome.map_err(|error| reading::refusal(printer, source, &error))?),
+        Err(error) if args.replace_failed || matches!(error.downcast_ref(), Some(Error::At { .. })) => {
+            return Err(with_location(error.downcast()?, source));
+        }
+        Err(error) => {
+            imported.check_answered().map_err(|error| reading::refusal(printer, source, &error))?;
+            imported.warnings.push(format!("existing keys were not checked: {error}"));
+            None
+        }
+    };
+    if !reading::announce(printer, &imported, &jobs) {
+        return Ok(());
+    }
+    let shown = match &outcome {
+        _ if printer.is_json() => jobs.iter().collect(),
+        Some(outcome) if outcome.skipped > 0 => outcome.shown.iter().filter_map(|index| jobs.get(*index)).collect(),
+        _ => jobs.iter().take(SHOWN).collect(),
+    };
+    if shows_items {
+        list(printer, shown, jobs.len())?;
+    } else {
+        printer.complain("dry run: nothing was changed");
+    }
+    outcome.into_iter().for_each(|outcome| print_outcome(printer, outcome));
+    Ok(())
+}
+
+fn print_outcome(printer: &Printer, outcome: AddPreview) {
     printer.complain(&format!("{} new, {} replaced, {} skipped", outcome.new, outcome.replaced, outcome.skipped));
     for skip in outcome.skip_reasons {
         print_skip(printer, skip.count, skip.index, &skip.reason);
@@ -153,7 +160,9 @@ async fn print_outcome(
     outcome.changes.iter().for_each(|change| printer.complain(&describe_change(change)));
     print_warnings(printer, outcome.warnings);
     print_conflicts(printer, &outcome.conflicts);
-    Ok(())
+    if outcome.starts_at_once {
+        printer.complain("a live worker will start the items as soon as they are added");
+    }
 }
 
 fn print_conflicts(printer: &Printer, conflicts: &[Conflict]) {
@@ -192,10 +201,10 @@ fn print_skip(printer: &Printer, count: usize, index: usize, reason: &str) {
 }
 
 /// Adds the file name and item number to a batch error.
-fn with_location(error: Error, source: Option<&str>) -> anyhow::Error {
+fn with_location(error: Error, source: Option<&Path>) -> anyhow::Error {
     match (error, source) {
         (Error::At { index, source: inner }, Some(name)) => {
-            let message = format!("{name}: item {}: {inner}", index + 1);
+            let message = format!("{}: item {}: {inner}", name.display(), index + 1);
             CliError::new(Exit::Usage, message).hint("nothing was added; fix the file and add it again").into()
         }
         (Error::At { source: inner, .. }, None) => (*inner).into(),
@@ -238,8 +247,7 @@ fn print_added(printer: &Printer, added: &[Added], keys: &[Option<Label>], is_im
     }
     if cancelled > 0 {
         printer.complain(&format!(
-            "skipped because a cancelled item has their key: {cancelled}; `jobs restart` runs such an item again, and \
-             `imports cancel` frees the keys of a wrong file"
+            "skipped because a cancelled item has their key: {cancelled}; `jobs restart` runs such an item again"
         ));
     }
     if differing > 0 && !is_import {
@@ -248,10 +256,8 @@ fn print_added(printer: &Printer, added: &[Added], keys: &[Option<Label>], is_im
     Ok(())
 }
 
-fn preview(printer: &Printer, jobs: &[JobSpec]) -> Result<()> {
-    let count = jobs.len();
-    let shown: Vec<Preview> =
-        jobs.iter().take(if printer.is_json() { count } else { 20 }).cloned().map(Into::into).collect();
+fn list(printer: &Printer, jobs: Vec<&JobSpec>, count: usize) -> Result<()> {
+    let shown: Vec<Preview> = jobs.into_iter().cloned().map(Into::into).collect();
     printer.list(&shown, "", &["KEY", "LANE", "NAME", "RUN AT", "EXPIRES AT", "PAYLOAD"], |item| {
         let fields = serde_json::json!([item.key, item.lane, item.name, item.run_at, item.expires_at]);
         let fields = fields.as_array().into_iter().flatten().map(|field| field.as_str().unwrap_or("-"));
@@ -259,82 +265,6 @@ fn preview(printer: &Printer, jobs: &[JobSpec]) -> Result<()> {
     })?;
     printer.complain(&format!("dry run: showing {} of {count} items; nothing was added", shown.len()));
     Ok(())
-}
-
-fn read(
-    settings: &Settings,
-    printer: &Printer,
-    path: &Path,
-    args: &AddArgs,
-    defaults: NewItem,
-    remembered: Option<&ImportMapping>,
-    schema: Option<Schema>,
-) -> Result<(Imported, ImportMapping)> {
-    let is_stdin = path == Path::new("-");
-    let name = if is_stdin { "standard input".into() } else { path.display().to_string() };
-    let refused =
-        |why: &dyn std::fmt::Display| CliError::new(Exit::Usage, format!("{name}: {why}")).hint("nothing was added");
-    let by_name = if is_stdin {
-        Some(Format::Jsonl)
-    } else {
-        path.extension().and_then(|extension| Format::of_extension(extension.to_str()?))
-    };
-    let (input, bar): (Box<dyn Read>, _) = if !is_stdin {
-        let file = File::open(path).map_err(|error| refused(&error))?;
-        let bar = ProgressBar::new(file.metadata()?.len());
-        (Box::new(file), bar.with_style(ProgressStyle::with_template("reading {bar:40} {bytes} of {total_bytes}")?))
-    } else if std::io::stdin().is_terminal() {
-        return Err(refused(&"this is a terminal; pipe the items in, or name a file").into());
-    } else {
-        (Box::new(std::io::stdin().lock()), ProgressBar::hidden())
-    };
-    let format = args
-        .format
-        .map(Into::into)
-        .or(by_name)
-        .ok_or_else(|| refused(&"unknown file type; set --format csv, xlsx or jsonl"))?;
-    let ImportArgs { map, keep, sheet, delimiter, encoding, header_row, columns, date_format, timezone, .. } =
-        args.import.clone();
-    let mut options = Options {
-        format: Some(format),
-        sheet,
-        delimiter,
-        encoding,
-        header_row,
-        last_row: args.import.last_row,
-        columns,
-        map,
-        keep,
-        date_format,
-        timezone,
-        decimal_mark: args.import.decimal_mark.clone(),
-        skips_totals: args.import.skip_totals,
-        replaces_failed: args.replace_failed,
-        as_written: args.import.as_written.clone(),
-        schema,
-        encrypts: settings.encryption.is_some(),
-        defaults,
-        syntax: Syntax::Flags,
-    };
-    if let Some(mapping) = remembered.filter(|_| args.import.remembered) {
-        options.fill_from(mapping.clone());
-    }
-    let queue = args.queue.the_namespace()?;
-    let imported = file::read(&mut bar.wrap_read(input), &options, queue.family(), settings.now());
-    bar.finish_and_clear();
-    let mut imported = imported.map_err(|error| {
-        let text = error.to_string();
-        let (earlier, last) = text.rsplit_once('\n').unwrap_or(("", &text));
-        earlier.lines().for_each(|fault| printer.complain(&format!("error: {name}: {fault}")));
-        refused(&last)
-    })?;
-    imported.check_intent(&queue, args.replace_failed, remembered, Syntax::Flags).map_err(|error| refused(&error))?;
-    // JSON on a pipe comes from a program, so it is not recorded as an import.
-    let own_name = path.file_name().filter(|_| !is_stdin).map(|name| name.to_string_lossy().into());
-    imported.file_name = own_name.or_else(|| (format != Format::Jsonl).then(|| name.clone()));
-    imported.notes.iter().for_each(|note| printer.complain(note));
-    imported.warnings.iter().for_each(|warning| printer.complain(&format!("warning: {warning}")));
-    Ok((imported, options.mapping()))
 }
 
 /// A terminal spinner, shown only for large batches.

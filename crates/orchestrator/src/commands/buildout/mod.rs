@@ -3,6 +3,7 @@
 mod add;
 mod claim;
 mod holder;
+mod reading;
 
 pub(crate) use add::{add, add_for_worker};
 pub(crate) use claim::claim;

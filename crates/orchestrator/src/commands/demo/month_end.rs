@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use acta::{Context, Job, JobError, Ledger, Worker};
 use acta_import::Importer;
-use acta_import::file::{self, Options};
+use acta_import::file::{self, Intent, Options};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -55,7 +55,7 @@ pub(super) async fn start(ledger: &Ledger) -> Result<()> {
     let options = Options { schema: queue.schema().await?, ..Options::default() };
     let mut imported = file::read(&mut sheet.as_bytes(), &options, queue.namespace().family(), ledger.clock().now())?;
     imported.file_name = Some("expenses.csv".into());
-    queue.add(imported.request(false)).await?;
+    queue.add(imported.request(&queue, &Intent::default()).await??).await?;
     ledger.prepare(&Closing).key("month-end").enqueue().await?;
     Ok(())
 }

@@ -107,9 +107,10 @@ pub(crate) async fn drain(settings: &Settings, printer: &Printer, args: &DrainAr
 }
 
 pub(super) fn summary(counts: &DrainCounts) -> String {
-    let DrainCounts { successful, business_exceptions, system_exceptions, retries } = counts;
+    let DrainCounts { successful, business_exceptions, system_exceptions, cancelled, retries } = counts;
+    let cancelled = if *cancelled > 0 { format!(", cancelled {cancelled}") } else { String::new() };
     format!(
-        "successful {successful}, business exceptions {business_exceptions}, system exceptions {system_exceptions}, retries {retries}"
+        "successful {successful}, business exceptions {business_exceptions}, system exceptions {system_exceptions}{cancelled}, retries {retries}"
     )
 }
 

@@ -71,7 +71,8 @@ impl Robots {
                 (State::Failed, Outcome::Failed(Failure { kind: FailureKind::Business, .. })) => {
                     counts.business_exceptions += 1;
                 }
-                (State::Failed | State::Cancelled, _) => counts.system_exceptions += 1,
+                (State::Failed, _) => counts.system_exceptions += 1,
+                (State::Cancelled, _) => counts.cancelled += 1,
                 (_, outcome) => counts.retries += u64::from(matches!(outcome, Outcome::Failed(_))),
             }
         });

@@ -229,14 +229,18 @@ fn no_row_of_a_cancelled_import_runs_again_unless_it_is_asked_for() {
         assert!(!import(&fixture, "A;same;1", BY_INVOICE).contains("conflict"));
         for id in [&retried, &same] {
             fixture.ok(&format!("buildout fail {id} --robot r --reason down"));
-            fixture.ok(&format!("jobs run-now {id}"));
         }
+        let ended = &fixture.json(&format!("jobs show {retried}"))[0];
+        assert_eq!([&ended["state"], &ended["exception"]["code"]], ["cancelled", "import-cancelled"]);
+        import(&fixture, "A;retried;2", &format!("{BY_INVOICE} --run-at 1h"));
+        fixture.ok(&format!("jobs run-now {same}"));
         fixture.ok(&format!("buildout release {released} --robot r"));
         assert_eq!(claim(&fixture), same, "{}", fixture.provider());
 
         let bulk = run(&fixture, "jobs restart --queue transactions/t --yes");
         assert!(bulk.err.contains("their import was cancelled: 3 jobs"), "{bulk:?}");
-        import(&fixture, "A;retried;2\nA;released;2", BY_INVOICE);
+        import(&fixture, "A;released;2", BY_INVOICE);
+        fixture.ok(&format!("jobs run-now {}", fixture.json("jobs list --key retried")[0]["id"].as_str().unwrap()));
         fixture.ok(&format!("jobs restart {failed}"));
         let pending: Vec<_> = jobs(&fixture).into_iter().filter(|job| job.ends_with("pending")).collect();
         assert_eq!(pending, ["failed 1 pending", "retried 2 pending", "released 2 pending"]);
@@ -321,9 +325,37 @@ fn a_corrected_key_moves_unless_it_is_taken() {
         }
         let unmended = import(&fixture, "A;R-81;1\nA;R-82;1,0\nA;R-83;1", BY_INVOICE);
         assert_eq!(unmended.matches("in the job; its job's key was corrected").count(), 3, "{unmended}");
-        import(&fixture, "A;R-18;1\nA;R-28;1\nA;R-38;1\nA;R-81;2", BY_INVOICE);
+        let changed = "A;R-18;1\nA;R-28;1\nA;R-38;1\nA;R-81;2";
+        assert!(import(&fixture, changed, BY_INVOICE).contains("conflict: line 5"));
+        import(&fixture, changed, &format!("{BY_INVOICE} --as-written Invoice"));
         let expected = ["R-18 1", "R-28 1", "R-38 1", "0041 1", "R-81 2"].map(|job| format!("{job} pending"));
         assert_eq!(jobs(&fixture), expected, "{}", fixture.provider());
+    }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_row_without_a_key_is_asked_about_until_a_correction_gives_it_one() {
+    for fixture in everywhere() {
+        let with_keyless = format!("{BY_INVOICE} --take keyless");
+        import(&fixture, "A;;1\nA;;2", &with_keyless);
+        let again = run(&fixture, &format!("jobs import rows.csv --queue transactions/t {with_keyless}"));
+        assert!(
+            again.code == Some(2) && again.err.contains("question: lines 2-3: each has the same values"),
+            "{again:?}"
+        );
+        assert!(again.err.contains("--skip repeats") && again.err.contains("2 | A |  | 1"), "{again:?}");
+        let failed = fail_next(&fixture);
+        let payload = |invoice, amount| json!({ "Vendor": "A", "Invoice": invoice, "Amount": amount });
+        fixture.ok(&format!("jobs restart {failed} --payload {}", payload("R-1", "1")));
+        let waiting = fixture.json("jobs list")[0]["id"].take();
+        fixture.ok(&format!("jobs edit {} --payload {}", waiting.as_str().unwrap(), payload("R-2", "2")));
+        for _ in 0..2 {
+            fixture.ok(&format!("buildout complete {} --robot r", claim(&fixture)));
+        }
+        fixture.ok("jobs erase --queue transactions/t --status successful --yes");
+        assert!(import(&fixture, "A;R-1;1\nA;R-2;2", BY_INVOICE).contains("duplicate keys: 2 of 2"));
+        assert!(jobs(&fixture).is_empty(), "{}", fixture.provider());
     }
 }
 

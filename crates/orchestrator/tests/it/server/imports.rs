@@ -31,7 +31,8 @@ fn rows_without_a_name_run_whether_the_robot_or_the_file_comes_first() {
         assert_eq!(fixture.json("imports list")[0]["counts"]["succeeded"], 2, "{provider}");
 
         let _robot = Running(fixture.start(&worker.split(' ').collect::<Vec<_>>()));
-        let again = run(&fixture, "buildout add --queue transactions/t --from rows.csv");
+        let again =
+            run(&fixture, "buildout add --queue transactions/t --from rows.csv --allow-repeated-keys --take repeats");
         assert!(again.err.contains("the same file was already sent") && again.err.contains("by operator"), "{again:?}");
         let id = fixture.json("imports list")[0]["id"].as_str().unwrap().to_owned();
         until("the import has finished", || fixture.ok(&format!("imports show {id}")).contains("2 succeeded"));
@@ -55,8 +56,13 @@ fn an_upload_is_recorded_once_with_its_sender() {
     assert_eq!((&repeated["import"]["id"], repeated.get("warnings")), (&first["import"]["id"], None));
     assert!(second["import"].is_null() && second["warnings"][0].as_str().unwrap().contains("already sent"), "{second}");
     let listed = server.send("GET /imports", &[("authorization", &reader)], "").json["items"].take();
-    let fields = ["file", "actor", "rows", "added"].map(|name| &listed[0][name]);
-    assert_eq!((json!(fields), listed.get(1)), (json!(["march.csv", "clerk", 2, 1]), None));
+    let fields = |nth: usize| json!(["file", "actor", "rows", "added", "conflicts"].map(|name| &listed[nth][name]));
+    // The second upload has only the conflict, which it has taken over from the first.
+    assert_eq!(
+        (fields(0), fields(1)),
+        (json!(["march.csv", "clerk", 2, 0, 1]), json!(["march.csv", "clerk", 2, 1, 1]))
+    );
+    assert!(listed.get(2).is_none() && listed[0]["handled"].is_null() && listed[1]["handled"].is_object(), "{listed}");
 }
 
 #[test]
@@ -230,10 +236,19 @@ fn the_right_file_replaces_the_cancelled_rows_of_a_wrong_one_but_not_the_booked(
         fixture.ok(&format!("buildout complete {} --fence 1", booked.as_str().unwrap()));
         fixture.ok("jobs cancel C");
         let right = "key,a\nA,2\nB,2\nC,2";
-        assert!(import(&fixture, right, options).contains("`imports cancel` frees the keys"), "{provider}");
         let wrong = fixture.json("imports list")[0]["id"].take();
+        assert!(import(&fixture, right, options).contains("a cancelled item has their key"), "{provider}");
         let cancelled = fixture.jobs()[1].job.identity.id.clone();
-        assert!(fixture.ok(&format!("imports cancel {} --yes", wrong.as_str().unwrap())).contains("1 cancelled"));
+        let cancel = || fixture.ok(&format!("imports cancel {} --yes", wrong.as_str().unwrap()));
+        assert!(cancel().contains("1 cancelled"));
+        import(&fixture, right, options);
+        assert_eq!(
+            payloads(&fixture, "pending"),
+            json!([["B", "2"]]),
+            "a row that was cancelled by hand keeps its key"
+        );
+        fixture.ok("jobs restart C");
+        assert!(cancel().contains("1 cancelled"));
         import(&fixture, right, options);
         assert_eq!(payloads(&fixture, "pending"), json!([["B", "2"], ["C", "2"]]), "{provider}");
         let again = fixture.json("buildout claim --queue transactions/t --robot r")[0]["id"].take();
@@ -293,7 +308,7 @@ fn a_cancelled_row_is_restarted_only_if_no_other_has_taken_its_place() {
     for provider in PROVIDERS.into_iter().chain(["server"]) {
         let fixture = Fixture::on(provider);
         fixture.write("wrong.csv", "key,a\nA,1\n0041,1\nB,1\n7,1\n007,1");
-        fixture.ok("jobs import wrong.csv --queue transactions/t");
+        fixture.ok("jobs import wrong.csv --queue transactions/t --allow-repeated-keys");
         let booked = fixture.json("buildout claim --queue transactions/t --robot r")[0]["id"].take();
         fixture.ok(&format!("buildout complete {} --fence 1", booked.as_str().unwrap()));
         let wrong = fixture.json("imports list")[0]["id"].as_str().unwrap().to_owned();
@@ -310,7 +325,7 @@ fn a_cancelled_row_is_restarted_only_if_no_other_has_taken_its_place() {
 #[ignore = "needs PostgreSQL"]
 fn erasing_a_cancelled_row_leaves_neither_its_lane_nor_its_key_on_postgres() {
     let fixture = Fixture::on("postgres");
-    import(&fixture, "key,lane,a\nA,Alder,1", "");
+    import(&fixture, "key,lane,a\nA,Alder,1", "--map lane=lane");
     fixture.ok(&format!("imports cancel {} --yes", fixture.json("imports list")[0]["id"].as_str().unwrap()));
     fixture.ok("jobs erase --queue transactions/t --yes");
     let left = sql(&fixture.database_url().unwrap(), "SELECT name FROM acta.lanes UNION ALL SELECT key FROM acta.keys");

@@ -125,13 +125,20 @@ fn import_hints_use_the_syntax_of_their_interface_and_leave_user_text_alone() {
     for (query, file, parts) in [
         ("", "Max Attempts\n--keep going\n", ["`keep=Max+Attempts`", "--keep going"]),
         ("?keep=--map", "a\n1\n", ["`keep` names \"--map\"", "[\"a\"]"]),
-        ("", "runAt\n03/04/2031\n", ["`dateFormat=dmy`", "03/04/2031"]),
+        ("", "runAt\n27-03-25\n", ["`dateFormat=dmy`", "27-03-25"]),
         ("", "runAt\n2031-03-04 09:00\n", ["`timezone`", "Europe/Berlin"]),
     ] {
         let refused = send(query, file);
         let detail = refused.json["detail"].as_str().unwrap();
         assert!(refused.status == 400 && parts.iter().all(|part| detail.contains(part)), "{detail}");
     }
+    let asked = send("", "runAt,lane\n03/04/2031,a&b\n").json;
+    assert_eq!(
+        (&asked["code"], &asked["questions"][1]["rows"][0]["text"]),
+        (&json!("question"), &json!("03/04/2031 | a&b"))
+    );
+    let answers = [0, 1].map(|nth| asked["questions"][nth]["answers"][1]["options"].as_str().unwrap());
+    assert_eq!(answers, ["map=lane=lane", "dateFormat=mdy"]);
     let file = "Max Attempts\n--keep going\n";
     assert!(send("?keep=Max+Attempts", file).status < 300, "the hint works as written");
     fixture.write("rows.csv", file);

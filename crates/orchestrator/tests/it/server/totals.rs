@@ -10,7 +10,7 @@ const DRAIN: &str = "drain --queue transactions/t --processor job.json";
 
 fn add(fixture: &Fixture, count: usize, flags: &str) {
     fixture.write("items.jsonl", &"{\"payload\": 1}\n".repeat(count));
-    fixture.ok(format!("buildout add --queue transactions/t --from items.jsonl {flags}").trim());
+    fixture.ok(format!("buildout add --queue transactions/t --from items.jsonl --take repeats {flags}").trim());
 }
 
 #[test]
@@ -87,7 +87,10 @@ fn a_stored_drain_counts_what_ended_while_no_server_ran_it() {
     fixture.ok(&format!("jobs cancel {cancelled}"));
     fixture.ok(&format!("jobs pause {paused}"));
     let drain = finished(&Served::start(&fixture, &["--jobdefs", "job.json"]), &drain);
-    assert_eq!(["successful", "systemExceptions", "remaining"].map(|count| drain[count].clone()), [1, 1, 1]);
+    assert_eq!(
+        ["successful", "systemExceptions", "cancelled", "remaining"].map(|count| drain[count].clone()),
+        [1, 0, 1, 1]
+    );
     assert_eq!(drain["left"], json!([format!("1 ready ({paused}): the job is paused")]));
 }
 

@@ -150,11 +150,20 @@ BEGIN
         -- So that the breaker gives the job no free run either.
         m.flags := m.flags | {NOT_RETRYABLE};
     ELSE
-        SELECT acta._attempts_since_step(m.job, m.fence, s.attempts) AS attempts, s.max_attempts,
-               (SELECT j.backoff FROM acta.jobs j WHERE j.job = m.job) INTO job
-        FROM acta.standing s WHERE s.ctid = m.at;
-        m.event := CASE WHEN acta._has_attempts_left(m.job, job.attempts, job.max_attempts) THEN 'retried'
-                        ELSE 'failed' END;
+        SELECT acta._attempts_since_step(m.job, m.fence, s.attempts) AS attempts, s.max_attempts, j.* INTO job
+        FROM acta.standing s, LATERAL (SELECT o.ns, o.id, o.dedup_key, o.backoff, o.attributes FROM acta.jobs o
+                                       WHERE o.job = m.job OFFSET 0) j
+        WHERE s.ctid = m.at;
+        m.event := CASE WHEN NOT acta._has_attempts_left(m.job, job.attempts, job.max_attempts) THEN 'failed'
+                        WHEN acta._attributes(job.attributes) ? 'withdrawn' THEN 'cancelled' ELSE 'retried' END;
+        -- Its import was cancelled (acta-core: Rules::make_way).
+        IF m.event = 'cancelled' THEN
+            IF NOT EXISTS (SELECT FROM acta.steps t WHERE t.job = m.job) THEN
+                DELETE FROM acta.keys k WHERE k.ns = job.ns AND k.key = job.dedup_key AND k.id = job.id;
+                m.exception := acta._system_exception('import-cancelled',
+                                                      'the attempt failed after its import was cancelled');
+            END IF;
+        END IF;
         m.drew := m.event = 'retried' AND (given.time_ms IS NOT NULL OR job.backoff IS DISTINCT FROM '"none"');
         IF m.drew THEN
             m.due_at := acta._retry_at(now_ms, given.time_ms, job.backoff, job.attempts, random_bits);

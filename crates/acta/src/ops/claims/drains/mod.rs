@@ -42,7 +42,7 @@ pub enum DrainState {
     Failed,
 }
 
-/// The items of the queue that ended during a drain. Expired and cancelled ones are system exceptions.
+/// The items of the queue that ended during a drain. Expired ones are system exceptions.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
@@ -50,13 +50,15 @@ pub struct DrainCounts {
     pub successful: u64,
     pub business_exceptions: u64,
     pub system_exceptions: u64,
+    #[serde(default)]
+    pub cancelled: u64,
     /// Failed attempts that were followed by a retry.
     pub retries: u64,
 }
 
 impl DrainCounts {
     pub fn done(&self) -> u64 {
-        self.successful + self.business_exceptions + self.system_exceptions
+        self.successful + self.business_exceptions + self.system_exceptions + self.cancelled
     }
 }
 

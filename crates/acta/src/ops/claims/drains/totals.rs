@@ -45,6 +45,13 @@ impl Counters {
         [of(State::Succeeded, false), business + of(State::Failed, false) + of(State::Cancelled, false), business]
     }
 
+    /// The cancelled jobs by both sources: those that are not pruned, and those of the minutes starting at `from`.
+    fn cancelled(&self, from: Timestamp) -> [u64; 2] {
+        let minutes = self.activity.minutes.iter().filter(|minute| minute.at >= from);
+        let kept = self.states.get(&Tally(State::Cancelled, false)).copied().unwrap_or(0);
+        [kept, minutes.map(|minute| minute.flow.cancelled).sum()]
+    }
+
     /// The numbers of jobs that ended successfully and unsuccessfully in the minutes starting at `from`.
     fn ended_since(&self, from: Timestamp) -> [u64; 2] {
         let flows = self.activity.minutes.iter().filter(|minute| minute.at >= from).map(|minute| minute.flow);
@@ -64,6 +71,11 @@ pub(super) struct Reading {
     /// The growth of `kept` and of `ended` since the drain began.
     kept_growth: [i64; 3],
     ended_growth: [u64; 2],
+    /// The cancelled jobs among the unsuccessful ones, and their growth. A drain of release 0.5 has neither.
+    #[serde(default)]
+    cancelled: Option<[u64; 2]>,
+    #[serde(default)]
+    cancelled_growth: [i64; 2],
 }
 
 impl Reading {
@@ -71,8 +83,18 @@ impl Reading {
     pub(super) fn first(counters: &Counters, counts: DrainCounts) -> Self {
         let (began_at, kept) = (counters.activity.at, counters.kept());
         let from = began_at.plus_ms(-OPEN_MS);
-        let ended_growth = [counts.successful, counts.business_exceptions + counts.system_exceptions];
-        Self { began_at, kept, from, ended: counters.ended_since(from), kept_growth: [0; 3], ended_growth }
+        let ended_growth = [counts.successful, counts.done() - counts.successful];
+        let (cancelled, cancelled_growth) = (Some(counters.cancelled(from)), [0, counts.cancelled.cast_signed()]);
+        Self {
+            began_at,
+            kept,
+            from,
+            ended: counters.ended_since(from),
+            kept_growth: [0; 3],
+            ended_growth,
+            cancelled,
+            cancelled_growth,
+        }
     }
 
     /// Moves on to newer counters and returns the totals. A failure counts as a system exception unless the counters or
@@ -85,15 +107,22 @@ impl Reading {
         {
             *growth += now.saturating_sub(before);
         }
+        let now = counters.cancelled(self.from);
+        for ((growth, now), before) in self.cancelled_growth.iter_mut().zip(now).zip(self.cancelled.unwrap_or(now)) {
+            *growth += now.cast_signed() - before.cast_signed();
+        }
         self.from = counters.activity.at.plus_ms(-OPEN_MS);
+        self.cancelled = Some(counters.cancelled(self.from));
+        let cancelled = self.cancelled_growth.into_iter().fold(0, i64::max).cast_unsigned().max(known.cancelled);
         (self.kept, self.ended) = (counters.kept(), counters.ended_since(self.from));
         let [successful, unsuccessful, business] = self.kept_growth.map(|growth| growth.max(0).cast_unsigned());
         let business_exceptions = business.max(known.business_exceptions);
-        let system_exceptions = unsuccessful.max(self.ended_growth[1]).saturating_sub(business_exceptions);
+        let system_exceptions = unsuccessful.max(self.ended_growth[1]).saturating_sub(business_exceptions + cancelled);
         DrainCounts {
             successful: successful.max(self.ended_growth[0]).max(known.successful),
             business_exceptions,
             system_exceptions: system_exceptions.max(known.system_exceptions),
+            cancelled,
             retries: known.retries,
         }
     }

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use acta::Ledger;
 use acta::ops::{AddRequest, JobQuery, JobSpec};
+use acta::testing::TestLedger;
 use acta_core::snapshot::MemoryStore;
 use acta_core::{Family, Json, Label, Seeded, SystemClock, Timestamp};
-use acta_import::file::{self, Format, Imported, Options, Syntax};
+use acta_import::Importer;
+use acta_import::file::{self, Format, Imported, Intent, Options};
 
 async fn export(payloads: &[&str], format: Format) -> Vec<u8> {
     let clock = Arc::new(SystemClock);
@@ -95,15 +97,18 @@ async fn an_edited_cell_keeps_its_type_or_is_refused() {
 
 #[tokio::test]
 async fn a_report_is_not_added_to_its_own_queue_unless_the_ids_are_cleared() {
-    let check = |bytes: &[u8], queue: &str| {
-        read(bytes).unwrap().check_intent(&queue.parse().unwrap(), false, None, Syntax::Flags).is_ok()
+    let check = async |bytes: &[u8], queue: &str| {
+        let queue = Importer::new(TestLedger::new().ledger(), &queue.parse().unwrap());
+        read(bytes).unwrap().request(&queue, &Intent::default()).await.unwrap().is_ok()
     };
     for format in [Format::Csv, Format::Xlsx, Format::Jsonl] {
         let report = export(&["1"], format).await;
-        assert!(!check(&report, "transactions/t") && check(&report, "transactions/other"), "{format:?}");
+        assert!(!check(&report, "transactions/t").await && check(&report, "transactions/other").await, "{format:?}");
         if format != Format::Xlsx {
             let id = read(&report).unwrap().origins.remove(0).unwrap().id;
-            assert!(check(String::from_utf8(report).unwrap().replace(id.as_str(), "").as_bytes(), "transactions/t"));
+            assert!(
+                check(String::from_utf8(report).unwrap().replace(id.as_str(), "").as_bytes(), "transactions/t").await
+            );
         }
     }
 }

@@ -1,21 +1,16 @@
 //! Tables in many dialects give the same items.
 
-use acta_core::{Family, Timestamp};
-use acta_import::file::{self, Format, Options};
+use acta_import::file::{Format, Options};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
+use crate::{after_answer, outcome};
+
 /// Key, start time and payload of each item, or the error.
-fn read(mut bytes: &[u8], options: &Options) -> Value {
-    let options = Options { format: Some(Format::Csv), ..options.clone() };
-    match file::read(
-        &mut bytes,
-        &options,
-        Family::TransactionQueue,
-        "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap(),
-    ) {
+fn read(bytes: &[u8], options: &Options) -> Value {
+    match crate::read(bytes, &Options { format: Some(Format::Csv), ..options.clone() }) {
         Ok(imported) => imported.jobs.iter().map(|job| json!([job.key, job.run_at, job.payload])).collect(),
         Err(error) => error.to_string().into(),
     }
@@ -57,7 +52,9 @@ proptest! {
             _ => encoding_rs::WINDOWS_1252.encode(&text).0.into(),
         };
         let expected = rows.iter().enumerate().map(|(index, [a, b])| json!([format!("0{index}"), null, { "a": a, "b": b }]));
-        prop_assert_eq!(read(&bytes, &Options::default()), expected.collect::<Value>());
+        // Random cells are often unlike their neighbours.
+        let items = format!("{}-999", 2 + usize::from(declares) + usize::from(has_title));
+        prop_assert_eq!(read(&bytes, &Options { take: vec![items], ..Options::default() }), expected.collect::<Value>());
     }
 }
 
@@ -66,9 +63,9 @@ fn doubtful_input_is_read_correctly_or_refused() {
     let options = Options { timezone: Some("Europe/Berlin".into()), ..Options::default() };
     for (text, expected) in [
         ("key,a\n1,\"x\n2,\"y\"\n", "line 2: the quote"),
-        ("key,a\r\n\r\n1,\"x\r\ny\"\r\n2,3,4\r\n", "line 5: cell 3 has no heading"),
+        ("key,a\r\n\r\n1,\"x\r\ny\"\r\n2,3,4\r\n", "line 5: has a value to the right of the last heading"),
         ("key,a\n1,x\nkey,a\n", r#"[["1",null,{"a":"x"}]]"#),
-        ("a;b,c\n1;2,3\n", "--delimiter"),
+        ("a;b,c\n1;2,3\n", "--delimiter ';'"),
         ("sep=\r\nx\r\ny\r\n", r#"[[null,null,{"sep=":"x"}],[null,null,{"sep=":"y"}]]"#),
         ("runAt\n03/04/31\n", "--date-format"),
         ("runAt\n2031-10-26 02:30\n", "clock change"),
@@ -97,14 +94,12 @@ fn a_workbook_with_two_sheets_needs_a_choice() {
 #[test]
 fn doubtful_layouts_keep_every_row_or_are_refused() {
     let read = |text: &str| read(text.as_bytes(), &Options::default());
-    assert_eq!(read(",value\nname,Bob\nage,3").as_array().unwrap().len(), 2);
     assert_eq!(read("key,a\nINV-1 ,1")[0][0], "INV-1 ");
     assert_eq!(read("runAt,a\n2031-03-04T09:00[Asia/Tokyo],1")[0][1], "2031-03-04T00:00:00.000Z");
     for (text, flag) in [
         ("tags\nred|blue\nx1|y\nz|w", "--header-row"),
         ("city,\nRome,south\nOslo,north", "--header-row"),
         ("id,a|b|c\n1,x|y|z", "--delimiter"),
-        ("card,expires_at\n1,12/27", "--keep"),
         ("contract,Expires At\nC1,2020-01-01T00:00:00Z", "--keep"),
     ] {
         assert!(read(text).to_string().contains(flag), "{text}: {}", read(text));
@@ -141,20 +136,39 @@ fn a_workbook_shows_codes_by_their_masks_and_quantities_plainly() {
 }
 
 #[test]
-fn a_doubtful_header_gets_a_warning_or_a_refusal() {
-    for (text, expected) in [
-        ("ada@example.com,Ada\nbob@example.com,Bob", "looks like data"),
-        ("2031-03-04,north\n2031-03-05,south", "looks like data"),
-        ("Report,March\n\nReference,Amount\nA-1,4", "looks like a header"),
-        ("Name\nAcme\nBolt\nSmith,Jones\nLee,Park", "line 4: cell 2 has no heading"),
-        ("Customer name\nSmith, Jones\nLee, Park", "could be a title"),
-        ("a, b,c\n1,2,3", "the space at the start"),
-    ] {
-        let options = Options { format: Some(Format::Csv), ..Options::default() };
-        let result = file::read(&mut text.as_bytes(), &options, Family::TransactionQueue, Timestamp::MIN);
-        let messages = result.map_or_else(|error| error.to_string(), |imported| imported.warnings.concat());
-        assert!(messages.contains(expected), "{text:?}: {messages}");
+fn short_files_in_windows_1252_are_read_without_a_warning() {
+    let words = "Müller|Köln|Straße|Café|São Paulo|Peña|Ørsted|Åre|£5|5 €|20 °C|½|Zoë|l’été|Ægir|crème brûlée|¿Qué?|Hôtel|naïve|–|“a”|\
+                 Jönköping|Ibáñez|Français|Œuvre|Øl|Þór|Günther Öz|È|m²|§ 4|©|µ|Škoda|Besançon|Høj|Ñu|Ärger|até|ÖL|città|für";
+    for word in words.split('|') {
+        for text in [format!("Vendor;Amount\r\n{word};12,50\r\n"), format!("Amount,Vendor\n1,{word}")] {
+            let imported = crate::read(encoding_rs::WINDOWS_1252.encode(&text).0, &Options::default()).unwrap();
+            assert_eq!((&json!(imported.jobs[0].payload)["Vendor"], imported.warnings), (&json!(word), vec![]));
+        }
     }
+    let late = format!("key,Vendor\n{}B,Müller", "A,Alder\n".repeat(40_000));
+    assert!(
+        outcome(encoding_rs::WINDOWS_1252.encode(&late).0, &Options::default()).ends_with(r#"{"Vendor":"Müller"}"#)
+    );
+    let unmarked: Vec<_> = "a,b\n1,2".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert!(outcome(unmarked, &Options::default()).ends_with("or set --encoding"));
+}
+
+#[test]
+fn a_doubtful_header_is_a_question() {
+    let no_header = "--header-row 1 --columns 'column1,column2'";
+    for (text, answer, first) in [
+        ("ada@example.com,Ada\nbob@example.com,Bob", no_header, r#"{"column1":"ada@example.com","column2":"Ada"}"#),
+        ("2031-03-04,north\n2031-03-05,south", no_header, r#"{"column1":"2031-03-04","column2":"north"}"#),
+        ("Alder,Leeds\nBirch,York\nCedar,Leeds", no_header, r#"{"column1":"Alder","column2":"Leeds"}"#),
+        ("Report,March\n\nReference,Amount\nA-1,4", "--header-row 3", r#"{"Reference":"A-1","Amount":"4"}"#),
+        ("Vendors\nFirm,City\nAlder,Leeds", "--header-row 2", r#"{"Firm":"Alder","City":"Leeds"}"#),
+        ("Firm\nAcme\nBolt\nSmith,Jones\nLee,Park", "--header-row 1", "line"),
+        ("Customer name\nSmith, Jones\nLee, Park", "--header-row 1", "line"),
+    ] {
+        let found = after_answer(text, &Options::default(), answer);
+        assert!(found.starts_with(first), "{text:?}: {found}");
+    }
+    assert!(crate::read("a, b,c\n1,2,3", &Options::default()).unwrap().warnings[0].contains("the space at the start"));
     let spaced = read(b"key; note\nA-1; \"x; y\"", &Options::default());
     assert_eq!(spaced, json!([["A-1", null, { "note": "x; y" }]]));
 }
