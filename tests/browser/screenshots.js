@@ -160,10 +160,16 @@ async function shootFull(server) {
   await shoot("full-search", `${server.url}/ui/jobs?q=po-7&status=failed`);
   await shoot("dialog-correct", server.url + details.failed, () => button(page, "Correct").first().click());
   await shoot("dialog-edit", server.url + details.blocked, () => button(page, "Edit").click());
+  await shoot("dialog-upload-questions", server.url + details.queue, async () => {
+    await button(page, "Upload file").click();
+    await page.setInputFiles("[type=file]", csv("Reference;name;Amount\n0071;Alder;12,50\n0072;Birch;9,90\nTotal;;30,00"));
+    await page.locator(".question").last().scrollIntoViewIfNeeded();
+  });
   await shoot("dialog-upload", server.url + details.queue, async () => {
     await button(page, "Upload file").click();
     await page.setInputFiles("[type=file]", csv("Reference;lane;Amount\n0071;north;12,50\n0072;east;9,90\nTotal;;22,40"));
     await list(page, "Key column").selectOption("Reference");
+    await button(page, "It sets the lane").click();
     await page.locator("#preview th.field", { hasText: "dedupKey" }).waitFor();
   });
 }

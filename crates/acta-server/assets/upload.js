@@ -100,12 +100,12 @@ function show(form, preview) {
     needsKey ? element("p", { class: "notice warn" }, "Choose the key column above, or “No key”.") : "",
     element("h3", {}, `Preview of ${count(total, "item")}`),
     element("p", { id: "outcome" }, element("strong", {}, outcome.join(", "))),
+    preview.startsAtOnce ? element("p", { id: "starts", class: "notice" }, "A worker is running, and will start these items at once.") : "",
     ...[...notes, ...reasons].map((note) => element("p", { class: "muted sentence" }, withLabels(form, note))),
     ...warnings.map((warning) => element("p", { class: "notice warn sentence" }, withLabels(form, warning))),
     ...conflicts(preview.conflicts ?? [], form.querySelector("[name=replaceFailed]:not(:checked)") !== null),
     ...(added ? [element("h3", {}, `${extent} ${kinds} items`), table(items)] : []),
     ...(replaced ? differences(changes) : []),
-    preview.startsAtOnce ? element("p", { id: "starts", class: "notice" }, "A worker is running, and will start these items at once.") : "",
   );
   const button = find(".primary", HTMLButtonElement, form);
   const differing = preview.conflicts?.length ?? 0;

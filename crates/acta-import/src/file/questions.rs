@@ -115,12 +115,13 @@ impl Cause {
             Self::Keyless => "has an empty cell in the key. Is it an item?",
             Self::Repeat => "has the same values as a row of an earlier import. Should it be added again?",
             Self::DecimalMark => "has a number with two meanings. Which is the decimal mark?",
-            Self::DateOrder => "has a date with two meanings. Does the day or the month come first?",
+            Self::DateOrder => "has a date whose order is in doubt. Does the day or the month come first?",
         }
     }
 
-    fn ask(self, question: Question, syntax: Syntax) -> Question {
+    fn ask(self, question: Question, is_one: bool, syntax: Syntax) -> Question {
         let name = NAMES.iter().find(|(cause, _)| *cause == self).map_or("", |(_, name)| name);
+        let them = if is_one { "it" } else { "them" };
         let take = match self {
             Self::DecimalMark => {
                 let question = question.offer("A point, as in 1,250.40", syntax, &[(DECIMAL_MARK, "point")]);
@@ -130,11 +131,10 @@ impl Cause {
                 let question = question.offer("The day", syntax, &[(DATE_FORMAT, "dmy")]);
                 return question.offer("The month", syntax, &[(DATE_FORMAT, "mdy")]);
             }
-            Self::Repeat => "Add them again",
-            Self::Keyless => "Add them as they are",
-            _ => "Add them as items",
+            Self::Repeat => format!("Add {them} again"),
+            _ => format!("Add {them}"),
         };
-        question.offer("Leave them out", syntax, &[(SKIP, name)]).offer(take, syntax, &[(TAKE, name)])
+        question.offer(format!("Leave {them} out"), syntax, &[(SKIP, name)]).offer(take, syntax, &[(TAKE, name)])
     }
 
     /// What a summary calls the rows that were left out.
@@ -182,7 +182,7 @@ impl Doubts {
                 columns.iter().map(|column| format!(", column {column:?}")).collect::<Vec<_>>().concat();
             let each = if lines.len() > 1 && cause != Cause::Hidden { "each " } else { "" };
             let text = format!("{}{columns}: {each}{}", place(&lines), cause.doubt());
-            cause.ask(Question { text, rows, answers: Vec::new() }, syntax)
+            cause.ask(Question { text, rows, answers: Vec::new() }, lines.len() == 1, syntax)
         })
     }
 }

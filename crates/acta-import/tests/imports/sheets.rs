@@ -25,7 +25,8 @@ fn a_schema_types_a_cell_or_names_its_line_column_and_rule() {
         (&money, "1|0.001", r#"line 3: the payload does not fit the queue's schema: "a" breaks the rule multipleOf"#),
         (&money, "", r#"line 2: the payload does not fit the queue's schema: it breaks the rule required ("a""#),
         (&money, "x|1|y", "line 2: column \"a\": \"x\" is not a number like 1250.5\nline 4:"),
-        (&date, "03/04/2031", "line 2: has a date with two meanings"),
+        (&date, "03/04/2031", "line 2: has a date whose order is in doubt"),
+        (&date, "25.03.31", "line 2: has a date whose order is in doubt"),
         (&date, "2031-02-30", r#"line 2: column "a""#),
     ] {
         let definitions = json!({ "money": { "type": "number", "multipleOf": 0.01 } });

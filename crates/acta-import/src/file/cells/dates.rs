@@ -93,6 +93,13 @@ impl Dates {
             .decide(date_readings(dotted.as_deref().unwrap_or(text), order.is_some()), order)
         {
             Ok(date) => Ok(date.into()),
+            // With a year of two digits, the order must be stated. Only a date with dashes may start with such a year.
+            Err(Doubt::Unreadable)
+                if order.is_none() && !text.contains('-') && date_readings(text, true) != [None, None] =>
+            {
+                self.has_doubt = true;
+                Err(format!("has a year of two digits; set {} to dmy or mdy", self.syntax.name(DATE_FORMAT)))
+            }
             Err(Doubt::Unreadable) => Ok(text.into()),
             Err(Doubt::Ambiguous(one, other)) => {
                 self.has_doubt = true;

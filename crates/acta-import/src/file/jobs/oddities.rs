@@ -60,9 +60,9 @@ impl<'t> Survey<'t> {
         Self { rows, header, columns, wide: wide.len(), cells: lengths.min().unwrap_or(0), words }
     }
 
-    /// Whether more than half of the rows fill a column.
+    /// Whether at least half of the rows fill a column.
     pub(super) fn is_common(&self, column: usize) -> bool {
-        2 * self.columns[column].filled > self.wide
+        2 * self.columns[column].filled >= self.wide
     }
 
     /// The columns that nearly all other rows fill. One of those may be a total.
