@@ -147,6 +147,14 @@ pub enum Amendment {
     /// Removes the mark of `Withdraw` from a job that is not cancelled, because another file has its row.
     #[doc(hidden)]
     Adopt,
+    /// Takes back the correction of a job that could be edited, and makes it a failure again.
+    #[doc(hidden)]
+    Revert {
+        /// The payload from before the correction.
+        payload: Json,
+        /// The key that this payload gives the row.
+        key: Option<Label>,
+    },
 }
 
 impl Amendment {
@@ -162,7 +170,7 @@ impl Amendment {
             Self::Adopt => state != State::Cancelled,
             Self::Erase | Self::CheckErase | Self::ForgetPartition => state.is_final(),
             Self::Handle | Self::Reopen => state == State::Failed,
-            Self::Edit { .. } | Self::EditWithKey { .. } => !state.is_final() && !state.is_held(),
+            Self::Edit { .. } | Self::EditWithKey { .. } | Self::Revert { .. } => !state.is_final() && !state.is_held(),
         }
     }
 
@@ -175,7 +183,9 @@ impl Amendment {
     #[doc(hidden)]
     pub fn payload(&self) -> Option<&Json> {
         match self {
-            Self::Edit { payload, .. } | Self::EditWithKey { payload, .. } => Some(payload),
+            Self::Edit { payload, .. } | Self::EditWithKey { payload, .. } | Self::Revert { payload, .. } => {
+                Some(payload)
+            }
             Self::Restart(restart) => restart.payload.as_ref(),
             _ => None,
         }
@@ -186,6 +196,7 @@ impl Amendment {
     pub fn key(&self) -> Option<&Label> {
         match self {
             Self::EditWithKey { key, .. } => Some(key),
+            Self::Revert { key, .. } => key.as_ref(),
             Self::Restart(restart) => restart.key.as_ref(),
             _ => None,
         }

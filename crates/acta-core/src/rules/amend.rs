@@ -43,6 +43,7 @@ impl<R: Rows> Rules<'_, R> {
             Amendment::Withdraw => self.withdraw(id, by),
             Amendment::FinishWithdrawal => self.finish_withdrawal(id, by),
             Amendment::Adopt => self.adopt_row(id),
+            Amendment::Revert { payload, key } => self.revert(id, payload, key.as_ref(), by),
             Amendment::Reinstate => self.reinstate(id),
             Amendment::ForgetPartition => self.forget_partition(id),
             Amendment::Erase => self.erase(id),
@@ -78,18 +79,30 @@ impl<R: Rows> Rules<'_, R> {
         if let Some((_, why)) = obstacles.into_iter().find(|(applies, _)| *applies) {
             return Err(refused(id, &job, why));
         }
+        let changed = self.rewrite(row, &mut job, (payload, key), by)?;
+        Ok(Operated { state: job.state, changed, cancel_requested: false })
+    }
+
+    /// Gives a job a payload, and the key that follows from it. Returns whether the payload is new.
+    pub(super) fn rewrite(
+        &mut self,
+        row: u64,
+        job: &mut JobState,
+        (payload, key): (&Json, Option<&Label>),
+        by: &Amendments,
+    ) -> Result<bool> {
         let mut identity = self.rows.identity(row)?;
         let (changed, old_key) = (identity.payload != *payload, identity.dedup_key.clone());
         if changed {
-            check_stays_encrypted(&identity, &job, payload)?;
-            key.map_or(Ok(()), |key| self.move_key(row, &mut identity, &mut job, key))?;
+            check_stays_encrypted(&identity, job, payload)?;
+            key.map_or(Ok(()), |key| self.move_key(row, &mut identity, job, key))?;
             if let Some(new_key) = identity.dedup_key.as_ref().filter(|_| identity.dedup_key != old_key) {
-                self.take_key_again(&identity, new_key, &job)?;
+                self.take_key_again(&identity, new_key, job)?;
             }
             self.lift_withdrawal(row, &identity)?;
             self.replace_payload(row, &identity, payload)?;
             // Saving unparks the job, whose partition or tenant may have changed.
-            self.rows.save(row, &job)?;
+            self.rows.save(row, job)?;
             self.rows.wake();
             let exception = Exception { message: "edited".into(), ..unexplained() };
             self.note(row, EventKind::Postponed, |entry| {
@@ -97,12 +110,12 @@ impl<R: Rows> Rules<'_, R> {
                 entry.record_correction(exception, &identity.payload);
             })?;
             if let Some(key) = &identity.dedup_key
-                && let Some(record) = self.rows.key(key)?.filter(|record| record.id == *id)
+                && let Some(record) = self.rows.key(key)?.filter(|record| record.id == identity.id)
             {
                 self.rows.save_key(key, &KeyRecord { digest: crate::value::digest(payload), ..record })?;
             }
         }
-        Ok(Operated { state: job.state, changed, cancel_requested: false })
+        Ok(changed)
     }
 
     /// Saves an operator's payload, which no producer's type has checked.

@@ -3,8 +3,8 @@
 use super::operate::refused;
 use super::{Rows, Rules};
 use crate::interface::{Amendments, Failure, Operated, Outcome};
-use crate::model::{FailureKind, IMPORT_CANCELLED, Identity, JobState, KeyHold};
-use crate::value::{JobId, Label, Result, State};
+use crate::model::{Event, EventKind, FailureKind, IMPORT_CANCELLED, Identity, JobState, KeyHold};
+use crate::value::{JobId, Json, Label, Result, State};
 
 fn unchanged(job: &JobState) -> Operated {
     Operated { state: job.state, changed: false, cancel_requested: false }
@@ -38,6 +38,27 @@ impl<R: Rows> Rules<'_, R> {
         }
         let identity = self.rows.outline(row)?;
         self.give_up_key(&identity).map(|()| cancelled)
+    }
+
+    /// A row whose correction is cancelled has still not been done, so it must not disappear among the cancelled jobs.
+    pub(super) fn revert(
+        &mut self,
+        id: &JobId,
+        payload: &Json,
+        key: Option<&Label>,
+        by: &Amendments,
+    ) -> Result<Operated> {
+        let (row, mut job) = self.find(id)?;
+        if job.state.is_final() || job.state.is_held() || !self.rows.step_names(row)?.is_empty() {
+            return Err(refused(id, &job, "its correction can no longer be taken back"));
+        }
+        self.rewrite(row, &mut job, (payload, key), by)?;
+        self.note(row, EventKind::Cancelled, |entry| {
+            (entry.actor, entry.reason) = (by.actor.clone(), by.reason.clone());
+        })?;
+        let message = "the file that corrected it was cancelled".into();
+        self.end_with(row, &mut job, Event::Expire, "correction-cancelled", message)?;
+        Ok(Operated { changed: true, ..unchanged(&job) })
     }
 
     pub(super) fn finish_withdrawal(&mut self, id: &JobId, by: &Amendments) -> Result<Operated> {

@@ -139,15 +139,14 @@ impl<R: Rows> Rules<'_, R> {
             Outcome::Succeeded(_) => Event::Succeed,
             Outcome::Cancelled => Event::Withdraw,
             _ if job_state.cancel_requested => Event::Withdraw,
+            // Only a lapsed timeout has a delay here. Its job is withdrawn when it is next claimed.
+            Outcome::Failed(_) if delay_ms.is_none() && self.rows.outline(row)?.attributes.withdrawn => Event::Withdraw,
             Outcome::Failed(failure) => {
                 let family = self.rows.queue().namespace.family();
                 let is_final =
                     failure.is_final || (failure.kind == FailureKind::Business && family.business_is_final());
                 if is_final || !job_state.retryable || !self.has_attempts_left(row, attempts, job_state.max_attempts)? {
                     return Ok(Event::Fail);
-                }
-                if self.rows.outline(row)?.attributes.withdrawn {
-                    return Ok(Event::Withdraw);
                 }
                 let delay = delay_ms.map_or_else(|| self.delay_ms(row, attempts, failure.retry_after), Ok)?;
                 facts.run_at = (delay > 0).then(|| self.now.plus_ms(delay));

@@ -100,7 +100,7 @@ wire_enums! {
         Restart(options), SignalOnce { name, payload, key }, Handle, Reopen, Edit { payload, fence }, CancelUnclaimed,
         Erase, CheckErase, Withdraw, Reinstate, ForgetPartition, CollectSignal { claimant, name, until },
         ReleaseUnstarted { claimant }, HolderDied { holder }, EditWithKey { payload, fence, key }, FinishWithdrawal, Adopt,
-        Act(action),
+        Revert { payload, key }, Act(action),
     }
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,

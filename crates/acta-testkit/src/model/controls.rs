@@ -49,6 +49,7 @@ pub(super) async fn amend(store: &dyn Store, path: usize, pick: Pick, number: u8
         4 if number < 96 => Amendment::Adopt,
         4 => Amendment::Reopen,
         5 if number % 20 == 5 => Amendment::EditWithKey { payload, fence: None, key: key() },
+        6 if number < 48 => Amendment::Revert { payload, key: number.is_multiple_of(4).then(key) },
         5 | 6 => Amendment::Edit { payload, fence: None },
         7 if number < 128 => Amendment::Withdraw,
         7 if number < 160 => Amendment::FinishWithdrawal,

@@ -60,7 +60,9 @@ BEGIN
     INTO rows, lanes, keyed, has_others
     FROM unnest(wave) w LEFT JOIN LATERAL acta._find(of_ns, w.job, w.id) j ON true;
     IF keyed IS NOT NULL THEN
-        keyed := ARRAY(SELECT s.job FROM acta.standing s WHERE s.job = ANY (keyed) AND s.flags & {KEY_WHILE_LIVE} <> 0);
+        keyed := ARRAY(SELECT s.job FROM acta.standing s WHERE s.job = ANY (keyed) AND s.flags & {KEY_WHILE_LIVE} <> 0)
+                 || CASE WHEN has_others THEN ARRAY(SELECT j.job FROM acta.jobs j WHERE j.job = ANY (keyed)
+                                                    AND acta._attributes(j.attributes) ? 'withdrawn') END;
     END IF;
     IF keyed <> '{}' THEN
         PERFORM FROM (SELECT j.dedup_key FROM acta.jobs j WHERE j.job = ANY (keyed) ORDER BY 1) w,
@@ -143,26 +145,28 @@ BEGIN
     ELSIF given.outcome IN ({WAIT}, {SNOOZE}) THEN
         m.event := 'snoozed';
         m.due_at := CASE WHEN given.time_ms > now_ms THEN given.time_ms END;
-    -- A final failure has a negative delay.
-    ELSIF m.flags & {NOT_RETRYABLE} <> 0 OR given.time_ms < 0
-          OR (given.outcome = {BUSINESS_FAILURE} AND (acta._family(queue)).business_is_final) THEN
-        m.event := 'failed';
-        -- So that the breaker gives the job no free run either.
-        m.flags := m.flags | {NOT_RETRYABLE};
     ELSE
         SELECT acta._attempts_since_step(m.job, m.fence, s.attempts) AS attempts, s.max_attempts, j.* INTO job
         FROM acta.standing s, LATERAL (SELECT o.ns, o.id, o.dedup_key, o.backoff, o.attributes FROM acta.jobs o
                                        WHERE o.job = m.job OFFSET 0) j
         WHERE s.ctid = m.at;
-        m.event := CASE WHEN NOT acta._has_attempts_left(m.job, job.attempts, job.max_attempts) THEN 'failed'
-                        WHEN acta._attributes(job.attributes) ? 'withdrawn' THEN 'cancelled' ELSE 'retried' END;
         -- Its import was cancelled (acta-core: Rules::make_way).
-        IF m.event = 'cancelled' THEN
+        IF acta._attributes(job.attributes) ? 'withdrawn' THEN
+            m.event := 'cancelled';
             IF NOT EXISTS (SELECT FROM acta.steps t WHERE t.job = m.job) THEN
                 DELETE FROM acta.keys k WHERE k.ns = job.ns AND k.key = job.dedup_key AND k.id = job.id;
                 m.exception := acta._system_exception('import-cancelled',
                                                       'the attempt failed after its import was cancelled');
             END IF;
+        -- A final failure has a negative delay.
+        ELSIF m.flags & {NOT_RETRYABLE} <> 0 OR given.time_ms < 0
+              OR (given.outcome = {BUSINESS_FAILURE} AND (acta._family(queue)).business_is_final) THEN
+            m.event := 'failed';
+            -- So that the breaker gives the job no free run either.
+            m.flags := m.flags | {NOT_RETRYABLE};
+        ELSE
+            m.event := CASE WHEN acta._has_attempts_left(m.job, job.attempts, job.max_attempts) THEN 'retried'
+                            ELSE 'failed' END;
         END IF;
         m.drew := m.event = 'retried' AND (given.time_ms IS NOT NULL OR job.backoff IS DISTINCT FROM '"none"');
         IF m.drew THEN
