@@ -210,5 +210,5 @@ test("a workbook's sheet is chosen, and a correction file is cancelled", async (
   await button(page, "Cancel import").click();
   await button(page.getByRole("dialog"), "Cancel import").click();
   await page.locator("#state", { hasText: "cancelled" }).waitFor();
-  assert.deepEqual((await queue.list()).map(({ state, payload }) => [state, payload.amount]), [["cancelled", "10"]]);
+  assert.deepEqual((await queue.list()).map(({ state, payload }) => [state, payload.amount]), [["failed", "1"]]);
 });

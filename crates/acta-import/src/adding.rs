@@ -5,7 +5,7 @@ use acta::ops::{AddRequest, Added};
 use acta_core::interface::{JobQuery, Restart};
 use acta_core::model::JobSpec;
 use acta_core::value::envelope::is_encrypted;
-use acta_core::{Error, Name, Namespace, Result};
+use acta_core::{Error, JobId, Name, Namespace, Result};
 use serde::Serialize;
 
 use crate::matching::{Comparison, Fate, SheetRow};
@@ -15,6 +15,8 @@ use crate::{Conflict, Exported, Import, ImportOps, ImportTable, Importer};
 
 /// How many of a queue's latest jobs show whether it is encrypted.
 const LATEST: usize = 10;
+const FIRST_KEY: &str = "earlier files had no key, so this one would be compared with jobs that you may not read; have \
+    someone who may read the queue import the first file with this key";
 const IMPORT_ENCRYPTED: &str = "the queue's jobs are encrypted, and this file would be stored as plain text; import it \
     with `orchestrator jobs import` where the encryption keys are set";
 pub(crate) const CORRECT_ENCRYPTED: &str = "rows cannot correct encrypted jobs; use `orchestrator jobs restart ID \
@@ -46,10 +48,9 @@ impl ImportRequest {
     /// Records the request as the [`Import`] of a file with this name and hexadecimal SHA-256. Jobs without a name get
     /// the one that the queue's workers run, if they run only one.
     pub fn imported_from(self, name: &str, sha256: &str) -> Self {
-        Self {
-            file: Some(SourceFile { name: name.into(), sha256: sha256.into(), rows: Vec::new(), table: None }),
-            ..self
-        }
+        let file =
+            SourceFile { name: name.into(), sha256: sha256.into(), rows: Vec::new(), table: None, repeats: None };
+        Self { file: Some(file), ..self }
     }
 
     /// For an imported table: the row of each job, and how they were read.
@@ -84,6 +85,12 @@ impl ImportRequest {
 
     pub fn jobs(&self) -> &[JobSpec] {
         &self.jobs
+    }
+
+    /// The indexes of the rows that the sender leaves out as repeats, each with its job.
+    pub(crate) fn repeated(&self) -> impl Iterator<Item = (usize, &JobId)> {
+        let rows = self.file.iter().flat_map(|file| &file.repeats).flat_map(|repeats| &repeats.rows);
+        rows.filter_map(|(index, job)| Some((*index, job.as_ref()?)))
     }
 
     /// Whether the library can add it without the rules of imports.
@@ -175,30 +182,54 @@ impl Importer {
         }
     }
 
-    /// Adds or replaces jobs, and compares the rows that are left out with their jobs.
-    pub(crate) async fn add_file(&self, import: &Import, request: ImportRequest) -> Result<(AddOutcome, Comparison)> {
-        let fates = self.fates(&request).await?;
-        let mut comparison = self.compare(&request, &fates).await?;
-        let is_added =
-            |(index, _): &(usize, &JobSpec)| matches!(fates[*index], Fate::New) && !comparison.compared.contains(index);
-        let added: Vec<_> = request.jobs.iter().enumerate().filter(is_added).map(|(_, job)| job).collect();
-        self.keep_prints(import, &request, &added).await?;
-        self.adopt_withdrawn(&mut comparison).await?;
-        let are_all_new = request.origins.is_none() && fates.iter().all(|fate| matches!(fate, Fate::New));
-        let outcome = if are_all_new {
-            self.add_new(request.into_plain()).await?.into()
-        } else {
-            self.carry_out(request, fates).await?
-        };
-        Ok((outcome, comparison))
+    /// Refuses new key columns that would be looked up in the payloads of jobs without keys.
+    async fn check_key_is_known(&self, table: &ImportTable) -> Result<()> {
+        let imports = self.printed_imports().await?;
+        let imports = || imports.iter().map(|printed| &printed.import);
+        let has_key = |import: &Import| import.table.as_ref().is_some_and(|own| own.key_columns == table.key_columns);
+        if imports().any(Import::has_keyless_rows) && !imports().any(has_key) {
+            return Err(Error::conflict(FIRST_KEY));
+        }
+        Ok(())
+    }
+
+    /// Whether the ledger still knows the request by its idempotency key.
+    pub(crate) async fn has_accepted(&self, request: &ImportRequest) -> Result<bool> {
+        let Some((key, digest)) = &request.key_and_digest else { return Ok(false) };
+        self.request_key(key, digest)?.was_accepted(&**self.ledger.store(), &self.namespace).await
     }
 }
 
 impl ImportOps<'_> {
+    /// Adds or replaces jobs, and compares the rows that are left out with their jobs.
+    pub(crate) async fn add_file(
+        &self,
+        queue: &Importer,
+        import: &Import,
+        request: ImportRequest,
+    ) -> Result<(AddOutcome, Comparison)> {
+        let fates = queue.fates(&request).await?;
+        let (added, mut comparison) = queue.new_rows(&request, &fates).await?;
+        queue.keep_prints(import, &request, &added).await?;
+        self.check_no_rival(import, &request, &added).await?;
+        queue.adopt_withdrawn(&mut comparison).await?;
+        let are_all_new = request.origins.is_none() && fates.iter().all(|fate| matches!(fate, Fate::New));
+        let outcome = if are_all_new {
+            queue.add_new(request.into_plain()).await?.into()
+        } else {
+            queue.carry_out(request, fates).await?
+        };
+        Ok((outcome, comparison))
+    }
+
     /// The queue, if the caller may add these jobs to it.
     pub(crate) async fn admit(&self, namespace: &Namespace, request: &ImportRequest) -> Result<Importer> {
         let queue = self.queue(if request.origins.is_some() { Right::Operate } else { Right::Add }, namespace)?;
         queue.check_stays_encrypted(request).await?;
+        let table = request.file.as_ref().and_then(|file| file.table.as_ref());
+        if let Some(table) = table.filter(|table| !table.key_columns.is_empty() && !self.rights.sees(namespace)) {
+            queue.check_key_is_known(table).await?;
+        }
         self.rights.check_dependencies(&self.ledger, namespace, &request.jobs).await.map(|()| queue)
     }
 

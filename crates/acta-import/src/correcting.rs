@@ -3,14 +3,15 @@
 use std::collections::HashMap;
 
 use acta::Ledger;
+use acta::ops::{BATCH, JobView};
 use acta_core::interface::{Amendment, Operated};
 use acta_core::value::envelope::is_encrypted;
-use acta_core::{Error, Identity, JobId, Json, Result};
+use acta_core::{Error, Identity, JobId, Json, Result, Timestamp};
 use acta_store::health::Recurring;
 
-use crate::Importer;
 use crate::matching::{KeyedJob, MovedKey};
 use crate::records::table::Tables;
+use crate::{Import, Importer};
 
 /// Adds the key that the amendment's payload gives the job, if both payloads can be read here.
 pub(crate) async fn with_key(ledger: &Ledger, id: &JobId, amendment: Amendment) -> Result<Amendment> {
@@ -61,6 +62,30 @@ impl Importer {
         let result = jobs.amend_one(&self.namespace, id, amendment).await?;
         self.finish_corrections(result.iter().map(|_| (id, &payload)).collect()).await;
         Ok(result)
+    }
+
+    /// The payload that a job had at a time.
+    pub(crate) async fn payload_at(&self, job: &JobView, at: Timestamp) -> Result<Json> {
+        let history = self.ledger.jobs().history_entries(job.id()).await?;
+        let before = history.into_iter().filter(|step| step.entry.at >= at).find_map(|step| step.previous_payload);
+        Ok(before.unwrap_or_else(|| job.payload().clone()))
+    }
+
+    /// Takes back what an import has corrected in those of these jobs that are waiting. Returns how many they are.
+    pub(crate) async fn revert(&self, import: &Import, ids: &[JobId]) -> Result<usize> {
+        let mut count = 0;
+        for some in ids.chunks(BATCH).filter(|_| import.replaced > 0) {
+            let jobs = self.ledger.jobs().by_ids(&Vec::from_iter(some), true).await?;
+            let tables = Tables::of(&self.ledger, jobs.values().map(|job| &job.job.identity)).await?;
+            // From the end, because the head of a lane would hand the next job to a robot.
+            for job in some.iter().rev().filter_map(|id| jobs.get(id)).filter(|job| !job.state().is_final()) {
+                let payload = self.payload_at(job, import.sent_at).await?;
+                let key = tables.key_after(&job.job.identity, &payload).unwrap_or_default();
+                let revert = Amendment::Revert { payload, key };
+                count += usize::from(self.ledger.jobs().amend_one(&self.namespace, job.id(), revert).await?.is_ok());
+            }
+        }
+        Ok(count)
     }
 
     /// Records what later files need to know of a correction. That comes first, so that a crash cannot lose it.

@@ -88,7 +88,7 @@ impl Importer {
     async fn has_worker_for(&self, names: &HashSet<Option<&Name>>, exists: bool) -> Result<bool> {
         let runs = |own: &[Name]| names.contains(&None) || own.iter().any(|name| names.contains(&Some(name)));
         if !exists {
-            return Ok(self.names_of_workers().await.map(|own| !own.is_empty() && runs(&own))?);
+            return self.names_of_workers().await.map(|own| !own.is_empty() && runs(&own));
         }
         let takes =
             |worker: &WorkerStatus| !worker.lost && !names.is_empty() && worker.names.as_deref().is_none_or(runs);

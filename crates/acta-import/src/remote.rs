@@ -16,6 +16,7 @@ use serde::de::IgnoredAny;
 use crate::matching::{Cell, SheetRow};
 use crate::records::SourceFile;
 use crate::records::conflicts::OpenConflicts;
+use crate::records::repeats::Repeats;
 use crate::{
     AddOutcome, AddPreview, Change, Conflict, Exported, Import, ImportMapping, ImportOps, ImportRequest, ImportTable,
     SkippedRow,
@@ -94,7 +95,7 @@ macro_rules! calls {
                     $(Self::$call { .. } => remote::answer(Result::<$result>::decode(answer)?),)+
                     Self::Add { .. } => remote::answer(Result::<AddOutcome>::decode(answer)?),
                     Self::Preview { .. } => remote::answer(Result::<AddPreview>::decode(answer)?),
-                    Self::Repeats { .. } => remote::answer(Result::<Vec<usize>>::decode(answer)?),
+                    Self::Repeats { .. } => remote::answer(Result::<Repeats>::decode(answer)?),
                 }
             }
         }
@@ -115,11 +116,11 @@ calls! {
     HasUnnamedRows: has_unnamed_rows(queue: Namespace, name: Name) -> bool;
 }
 
-wire_by_serde!(Conflict, Import, ImportMapping, ImportTable, OpenConflicts);
+wire_by_serde!(Conflict, Import, ImportMapping, ImportTable, OpenConflicts, Repeats);
 
 wire_structs! {
     Exported { id, finished_at }
-    SourceFile { name, sha256, rows, table }
+    SourceFile { name, sha256, rows, table, repeats }
     SheetRow { line, cells, dropped, has_exact_key }
     Cell { member, text, read, fault }
     Change { index, key, member, before, after, kept }
@@ -166,19 +167,19 @@ impl Performer<'_> {
         self.send(Call::Preview { queue, jobs, origins, file, steps }).await
     }
 
-    pub(crate) async fn repeats(self, queue: Namespace, request: &ImportRequest) -> Result<Vec<usize>> {
+    pub(crate) async fn repeats(self, queue: Namespace, request: &ImportRequest) -> Result<Repeats> {
         if !self.0.is_remote() {
             return Box::pin(self.ops().repeats(&queue, request)).await;
         }
         let ImportRequest { jobs, origins, file, .. } = request.clone();
-        or_none(self.send(Call::Repeats { queue, jobs, origins, file }).await)
+        or_nothing(self.send(Call::Repeats { queue, jobs, origins, file }).await)
     }
 }
 
 /// A server of release 0.5 does not know the call, and has recorded nothing for it.
-pub(crate) fn or_none<T>(answer: Result<Vec<T>>) -> Result<Vec<T>> {
+pub(crate) fn or_nothing<T: Default>(answer: Result<T>) -> Result<T> {
     answer.or_else(
-        |error| if matches!(error, Error::Invalid { what: "message", .. }) { Ok(Vec::new()) } else { Err(error) },
+        |error| if matches!(error, Error::Invalid { what: "message", .. }) { Ok(T::default()) } else { Err(error) },
     )
 }
 

@@ -26,13 +26,15 @@ pub(crate) struct Problem {
     cause: Option<&'static str>,
     /// The field or parameter at fault, such as `items[2].lane`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    field: Option<String>,
+    #[schema(value_type = Option<String>)]
+    field: Option<Box<str>>,
     /// For a table that is refused: its first rows and its headings.
     #[serde(skip_serializing_if = "Option::is_none")]
     outline: Option<Box<Outline>>,
     /// What must be answered before a file is added. The `code` is then `question`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    questions: Vec<Question>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    #[schema(value_type = Vec<Question>)]
+    questions: Box<[Question]>,
 }
 
 impl Problem {
@@ -57,19 +59,19 @@ impl Problem {
             cause: None,
             field: None,
             outline: None,
-            questions: Vec::new(),
+            questions: Box::default(),
         }
     }
 
     pub(crate) fn invalid(field: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self { field: Some(field.into()), ..Self::new(StatusCode::BAD_REQUEST, detail) }
+        Self { field: Some(field.into().into()), ..Self::new(StatusCode::BAD_REQUEST, detail) }
     }
 
     pub(crate) fn of_file(ImportError { message, questions, outline }: ImportError) -> Self {
         let lines: Vec<_> = message.lines().chain(questions.iter().map(|question| question.text.as_str())).collect();
         let problem = Self::invalid("body", lines.join("\n"));
         let code = if questions.is_empty() { problem.code } else { "question" };
-        Self { code, outline, questions, ..problem }
+        Self { code, outline, questions: questions.into(), ..problem }
     }
 
     pub(crate) fn forbidden(detail: impl Into<String>) -> Self {
@@ -105,7 +107,7 @@ impl Problem {
     /// Prefixes the problem's field with `list[index]`.
     pub(crate) fn within(self, list: &str, index: usize) -> Self {
         let field = self.field.map_or_default(|field| format!(".{field}"));
-        Self { field: Some(format!("{list}[{index}]{field}")), ..self }
+        Self { field: Some(format!("{list}[{index}]{field}").into()), ..self }
     }
 
     pub(crate) fn status(&self) -> StatusCode {

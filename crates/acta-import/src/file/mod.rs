@@ -24,11 +24,12 @@ pub use errors::ImportError;
 use errors::{Result, at};
 use jobs::{Collector, json};
 pub use jobs::{Imported, Intent};
+pub(crate) use options::normalized;
 pub use options::{Format, Options};
 pub use outline::Outline;
 pub use questions::Question;
 use reading::{MAX_TOTAL_BYTES, Row, delimited, encoding, workbook, xls};
-use syntax::LAST_ROW;
+use syntax::{HEADER_ROW, LAST_ROW};
 pub use syntax::{Syntax, with_advice};
 
 /// How much of a file is used to detect its format.
@@ -115,6 +116,8 @@ fn read_table(mut rows: Vec<Row>, collector: &mut Collector<'_>, outline: &mut O
         let (count, option) = ((footer.len() as u64).of("row"), options.syntax.name(LAST_ROW));
         collector.warn(at(first.line, format!("{option} leaves out {count} from here on")));
     }
+    let Some(last) = rows.last().map(|row| row.line) else { return Ok(()) };
     let table = header::find(rows, options, &collector.imported.choices, outline);
-    table.map_or(Ok(()), |table| jobs::read_table(table, collector))
+    let missing = || at(last, format!("this is the last row, but {} is below it", options.syntax.name(HEADER_ROW)));
+    jobs::read_table(table.ok_or_else(missing)?, collector)
 }

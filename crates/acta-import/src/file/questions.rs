@@ -85,6 +85,7 @@ pub(crate) enum Cause {
     Section,
     Unnamed,
     Odd,
+    Merged,
     Keyless,
     Repeat,
     DecimalMark,
@@ -92,12 +93,13 @@ pub(crate) enum Cause {
 }
 
 /// The causes by which `--skip` and `--take` can name rows.
-const NAMES: [(Cause, &str); 7] = [
+const NAMES: [(Cause, &str); 8] = [
     (Cause::Hidden, "hidden"),
     (Cause::Total, "totals"),
     (Cause::Section, "sections"),
     (Cause::Unnamed, "unnamed"),
     (Cause::Odd, "odd"),
+    (Cause::Merged, "merged"),
     (Cause::Keyless, "keyless"),
     (Cause::Repeat, "repeats"),
 ];
@@ -112,6 +114,7 @@ impl Cause {
                 "has a value to the right of the last heading, as if a delimiter had split a cell. Is it right?"
             }
             Self::Odd => "is unlike the rows around it. Is it an item, with each value in its column?",
+            Self::Merged => "shares a merged number with the row above. Is it an item with that number too?",
             Self::Keyless => "has an empty cell in the key. Is it an item?",
             Self::Repeat => "has the same values as a row of an earlier import. Should it be added again?",
             Self::DecimalMark => "has a number with two meanings. Which is the decimal mark?",
@@ -236,10 +239,5 @@ impl Choices {
 
     pub(crate) fn of_cause(&self, cause: Cause) -> Option<Choice> {
         self.causes.get(&cause).copied()
-    }
-
-    /// Uses an answer that the queue remembers, unless another is given.
-    pub(crate) fn fall_back(&mut self, cause: Cause, choice: Choice) {
-        self.causes.entry(cause).or_insert(choice);
     }
 }

@@ -49,7 +49,7 @@ impl Syntax {
             Self::Flags if value.is_empty() => flag.into(),
             Self::QueryParameters if value.is_empty() => parameter.into(),
             Self::Flags => {
-                let quoted = |part: &str| if part.is_empty() { String::new() } else { shell_quote(part).to_string() };
+                let quoted = |part: &str| if part.is_empty() { String::new() } else { shell_quote(part) };
                 format!("{flag} {}", value.split('=').map(quoted).collect::<Vec<_>>().join("="))
             }
             Self::QueryParameters => {

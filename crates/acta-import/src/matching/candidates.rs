@@ -87,10 +87,7 @@ impl Importer {
         let failures = self.ledger.jobs().by_ids(&failures.map(JobView::id).collect::<Vec<_>>(), true).await?;
         let mut undone = HashMap::new();
         for (job, at) in failures.values().filter_map(|job| Some((job, corrected_at(job)?))) {
-            let since =
-                self.ledger.jobs().history_entries(job.id()).await?.into_iter().filter(|step| step.entry.at >= at);
-            let before = since.filter_map(|step| step.previous_payload).next();
-            undone.insert(job.id().clone(), before.unwrap_or_else(|| job.payload().clone()));
+            undone.insert(job.id().clone(), self.payload_at(job, at).await?);
         }
         // A spreadsheet may have respelt a row's key.
         let keys = failures.values().filter_map(|job| job.job.identity.key.as_ref());

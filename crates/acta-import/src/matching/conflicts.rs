@@ -180,14 +180,21 @@ impl Importer {
                 left.row.notation = notation;
             }
         }
+        let repeated = request.repeated().map(|(index, _)| index).collect();
         for some in left_out.chunks(ROWS_PER_READ) {
-            self.compare_with_jobs(some, &mut comparison).await?;
+            self.compare_with_jobs(some, &repeated, &mut comparison).await?;
         }
         comparison.conflicts.sort_by_key(|conflict| conflict.index);
         Ok(comparison)
     }
 
-    async fn compare_with_jobs(&self, rows: &[LeftOut<'_>], comparison: &mut Comparison) -> Result<()> {
+    /// The `repeated` rows have their jobs' values, even if their columns differ.
+    async fn compare_with_jobs(
+        &self,
+        rows: &[LeftOut<'_>],
+        repeated: &HashSet<usize>,
+        comparison: &mut Comparison,
+    ) -> Result<()> {
         let jobs = self.ledger.jobs().by_ids(&rows.iter().map(|left| &left.job).collect::<Vec<_>>(), true).await?;
         for LeftOut { row, job: id, reason, digest } in rows {
             comparison.compared.insert(row.index);
@@ -202,7 +209,7 @@ impl Importer {
                 }
                 continue;
             };
-            match self.differences(*row, job.payload()) {
+            match self.differences(*row, job.payload()).filter(|_| !repeated.contains(&row.index)) {
                 Some(found) => comparison.conflicts.push(conflict(reason.unwrap_or(situation(job)), found)),
                 None if job.state() == State::Succeeded || row.origin.is_some() => {}
                 None if job.state() == State::Cancelled => {

@@ -15,13 +15,16 @@ use super::candidates::Row;
 use super::changes::TAKE_AS_WRITTEN;
 use super::{ROWS_PER_READ, skipped};
 use crate::records::KEPT_MS;
-use crate::records::prints::has_made_way;
-use crate::records::table::{Cells, Tables, key_parts};
+use crate::records::prints::{Printed, has_made_way};
+use crate::records::table::{Cells, Tables, key_parts, named_like};
 use crate::spelling::{KeyIndex, are_alike, join_key};
-use crate::{Import, ImportTable, Importer};
+use crate::{ImportTable, Importer};
 
 /// By `moved`, the queue, and a digest of the job's id and the key.
 const MOVED: Records<MovedKey> = Records::of(RecordKind::Conflicts);
+
+const UNREADABLE: &str = "earlier imports added encrypted rows without keys, which cannot be read here; import this file \
+    without --server, where their encryption keys are set";
 
 /// A key that a correction has taken from a job.
 #[derive(Serialize, Deserialize)]
@@ -140,35 +143,32 @@ impl Importer {
         rows: &[(Row<'_>, &Label)],
         table: Option<&ImportTable>,
     ) -> Result<Vec<(usize, Added)>> {
-        let mut earlier = self.latest_imports().await?;
-        earlier.retain(Import::has_keyless_rows);
-        let Some(table) = table.filter(|_| !earlier.is_empty() && !rows.is_empty()) else { return Ok(Vec::new()) };
-        let mut by_key = HashMap::<_, Vec<_>>::new();
-        for (row, key) in rows {
-            by_key.entry(key.as_str()).or_default().push(row.index);
-        }
-        let (index, mut known) = (KeyIndex::new(by_key.keys().copied()), BTreeMap::new());
-        let mut visit = |job: JobView| {
-            let key = Cells::of(&self.readable(job.payload())).key(&table.key_columns).and_then(Result::ok);
-            let Some(key) = key.filter(|_| job.job.identity.key.is_none() && !has_made_way(&job)) else {
-                return Ok(());
-            };
-            // Several jobs may have the key. The one with the same spelling is the row's own.
-            for like in index.like(key.as_str()) {
-                for row in by_key[like]
-                    .iter()
-                    .filter(|row| like == key.as_str() || !known.contains_key(*row))
-                    .collect::<Vec<_>>()
-                {
-                    known.insert(*row, skipped(job.id(), None, "it was added earlier without a key"));
+        let Some(table) = table.filter(|_| !rows.is_empty()) else { return Ok(Vec::new()) };
+        // By the key that the table's columns give them. Of several jobs, the oldest counts.
+        let mut jobs = HashMap::new();
+        for Printed { import, .. } in self.printed_imports().await?.iter().filter(|one| one.import.has_keyless_rows()) {
+            let earlier = import.table.clone().unwrap_or_default();
+            let as_earlier = |column: &String| named_like(&earlier.columns, column).unwrap_or(column).clone();
+            let columns: Vec<_> = table.key_columns.iter().map(as_earlier).collect();
+            let visit = |job: JobView| {
+                let (payload, is_keyless) =
+                    (self.readable(job.payload()), job.job.identity.key.is_none() && !has_made_way(&job));
+                if is_keyless && is_encrypted(&payload) && columns != earlier.key_columns {
+                    return Err(Error::conflict(UNREADABLE));
                 }
-            }
-            Ok(())
-        };
-        for import in earlier.iter().rev() {
-            self.ledger.jobs().for_each(JobQuery::new().import(import.id.as_str()), &mut visit).await?;
+                let key = Cells::of(&payload).key(&columns).and_then(Result::ok).filter(|_| is_keyless);
+                jobs.extend(key.map(|key| (key, job.id().clone())));
+                Ok(())
+            };
+            self.ledger.jobs().for_each(JobQuery::new().import(import.id.as_str()), visit).await?;
         }
-        Ok(known.into_iter().collect())
+        let index = KeyIndex::new(jobs.keys().map(Label::as_str));
+        let by_text: HashMap<_, _> = jobs.iter().map(|(key, job)| (key.as_str(), job)).collect();
+        let known = rows.iter().filter(|_| !jobs.is_empty()).filter_map(|(row, key)| {
+            let job = by_text.get(key.as_str()).or_else(|| by_text.get(index.like(key.as_str()).into_iter().min()?))?;
+            Some((row.index, skipped(job, None, "it was added earlier without a key")))
+        });
+        Ok(known.collect())
     }
 
     /// The columns from which the queue's jobs may have their keys, and whether an import has recorded that. Without a
@@ -224,7 +224,7 @@ impl Importer {
             .flat_map(|(item, key)| holders.get(key.as_str()).into_iter().flatten().map(move |holder| (item, holder)));
         let further: Vec<_> = table.key_columns.iter().filter(|column| !columns.contains(column)).collect();
         let (names, mut found) = (columns.join(" and "), Vec::new());
-        let same = format!("it was added earlier with the key {names}");
+        let same = format!("it was added earlier, when the key came from {names}");
         let in_doubt =
             format!("a pruned or encrypted job has its {names} as the key; if this is another item, {TAKE_AS_WRITTEN}");
         for some in held.collect::<Vec<_>>().chunks(ROWS_PER_READ) {

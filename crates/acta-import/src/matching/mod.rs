@@ -256,6 +256,7 @@ impl Importer {
         let rows: Vec<_> = rows_of(request).collect();
         let table = file.as_ref().and_then(|file| file.table.as_ref());
         let mut known = self.known_keys(&rows, table, origins.is_some()).await?;
+        known.extend(request.repeated().map(|(index, job)| (index, skipped(job, None, "an earlier import has it"))));
         let mut if_known = |row: &Row<'_>| known.remove(&row.index).map(Fate::Skipped);
         if origins.is_none() {
             return Ok(rows.iter().map(|row| if_known(row).unwrap_or(Fate::New)).collect());

@@ -101,11 +101,13 @@ impl Importer {
         Ok(imports)
     }
 
-    /// Ends the conflicts of earlier imports of the same table. The new import records those that remain.
-    pub(super) async fn supersede_conflicts(&self, new: &Import) -> Result<()> {
+    /// Ends the conflicts of earlier imports of the same table. The new import records those that remain. Only an
+    /// operator can end them by choosing other key columns.
+    pub(super) async fn supersede_conflicts(&self, new: &Import, is_operator: bool) -> Result<()> {
         let sheet = |import: &Import| import.table.as_ref().and_then(|table| table.sheet.clone());
         for earlier in self.with_open_conflicts().await? {
-            if (&earlier.sha256, earlier.rows, sheet(&earlier)) == (&new.sha256, new.rows, sheet(new)) {
+            let is_same = (&earlier.sha256, earlier.rows, sheet(&earlier)) == (&new.sha256, new.rows, sheet(new));
+            if is_same && earlier.id != new.id && (is_operator || earlier.table == new.table) {
                 let mark = mark_handled(new.sent_at, new.actor.clone(), Some("the file was imported again".into()));
                 Import::change(&self.ledger, &earlier.id, |import| _ = import.handled.get_or_insert(mark.clone()))
                     .await?;

@@ -7,7 +7,7 @@ use acta_core::model::bounded;
 use acta_core::{Error, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::remote::{or_none, perform};
+use crate::remote::{or_nothing, perform};
 use crate::{ImportOps, ImportTable, Importer};
 
 const MAPPINGS: Records<ImportMapping> = Records::of(RecordKind::Mapping);
@@ -61,7 +61,17 @@ impl Importer {
 
     /// The different tables of the imports that were not cancelled, newest first.
     pub async fn earlier_tables(&self) -> Result<Vec<ImportTable>> {
-        or_none(perform(&self.ledger).tables(self.namespace.clone()).await)
+        or_nothing(perform(&self.ledger).tables(self.namespace.clone()).await)
+    }
+
+    /// Replaces a table's layout by the one that the queue remembers for it, because only an operator may change that.
+    pub(super) async fn keep_earlier_layout(&self, table: &mut ImportTable) -> Result<()> {
+        let Some(own) = &mut table.layout else { return Ok(()) };
+        let mut earlier = self.earlier_tables().await?.into_iter().filter_map(|table| table.layout);
+        if let Some(layout) = earlier.find(|layout| layout.start == own.start || layout.header == own.header) {
+            *own = layout;
+        }
+        Ok(())
     }
 
     /// Keeps a mapping for later imports. Of two concurrent calls, one takes effect.

@@ -8,6 +8,7 @@ pub(crate) mod mapping;
 mod naming;
 pub(crate) mod prints;
 mod recording;
+pub(crate) mod repeats;
 pub(crate) mod table;
 pub(crate) mod ties;
 
@@ -71,7 +72,7 @@ pub struct Import {
     pub rows: u64,
     /// How many of them became new jobs.
     pub added: u64,
-    /// How many of its items have no unique key.
+    /// How many of its items have no unique key, or one with an empty part.
     #[serde(default)]
     pub keyless: u64,
     /// How many corrected a failed job. That job stays part of the import that added it.
@@ -227,7 +228,7 @@ impl Imports {
         perform(&self.0).handle_import(id.into()).await
     }
 
-    /// Cancels an import's remaining jobs, with those that it has corrected. Running ones are not stopped, and count
+    /// Cancels an import's remaining jobs, and takes back its corrections. Running jobs are not stopped, and count
     /// as refused. Neither they nor the failed ones start another attempt, unless they are restarted by their id, key
     /// or import.
     ///
@@ -302,7 +303,9 @@ impl ImportOps<'_> {
             }
             Ok(())
         };
-        let own = jobs.by_ids(&Vec::from_iter(&ties.own_jobs(&import.id)), false).await?;
+        let own = ties.own_jobs(&import.id);
+        let reverted = Importer::new(&self.ledger, &import.queue).revert(&import, &own).await?;
+        let own = jobs.by_ids(&Vec::from_iter(&own), false).await?;
         let running = own.values().filter(|job| job.state().is_held()).count();
         own.into_values().try_for_each(&mut note)?;
         jobs.for_each(query, note).await?;
@@ -311,6 +314,7 @@ impl ImportOps<'_> {
         // From the end, because cancelling the head of a lane would hand the next job to a robot.
         targets.reverse();
         let mut outcome = jobs.apply_all(targets, Amendment::Withdraw).await?;
+        outcome.changed += reverted;
         let count = (outcome.changed as u64).of("job");
         self.ledger.audit(format!("cancel {count} of import {id} ({}) in {:#}", import.file, import.queue)).await;
         // Most of the jobs that refused have finished meanwhile.

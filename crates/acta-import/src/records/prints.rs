@@ -1,24 +1,21 @@
 //! Fingerprints of the rows that have no unique key. They outlive their jobs, and show when such a row is sent again.
 
-use std::collections::{BTreeMap, HashMap};
-use std::fmt::Write as _;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 
-use acta::internal::grants::Right;
 use acta::internal::{Records, random_hex, sha256};
 use acta::ops::JobView;
-use acta_core::interface::{JobQuery, RecordKind};
+use acta_core::interface::RecordKind;
 use acta_core::model::JobSpec;
 use acta_core::value::envelope::is_encrypted;
-use acta_core::{Identity, Json, Label, Namespace, Result, State};
+use acta_core::{Identity, Json, Label, Result, State};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::table::Cells;
-use super::{IMPORTS, Import, KEPT_MS, SourceFile};
-use crate::matching::Fate;
-use crate::remote::perform;
+use super::{IMPORTS, Import, KEPT_MS};
 use crate::spelling::{NOTATIONS, values_by_notation};
-use crate::{ImportOps, ImportRequest, ImportTable, Importer, Imports};
+use crate::{ImportRequest, ImportTable, Importer, Imports};
 
 /// By `prints`, the queue, the import and a random name.
 const PAGES: Records<Page> = Records::of(RecordKind::Conflicts);
@@ -34,36 +31,80 @@ struct Page {
     prints: String,
 }
 
+/// An import with the prints that it has stored.
+pub(crate) struct Printed {
+    pub(crate) import: Import,
+    pages: Vec<Page>,
+}
+
+impl Printed {
+    pub(super) fn prints(&self) -> impl Iterator<Item = u64> {
+        let digits = self.pages.iter().flat_map(|page| page.prints.as_bytes().chunks(DIGITS));
+        digits.filter_map(|digits| u64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok())
+    }
+
+    /// Whether it was sent under the idempotency key of this request.
+    pub(super) fn is_of(&self, request: &ImportRequest) -> bool {
+        request_of(request).is_some_and(|key| self.pages.iter().any(|page| page.request.as_ref() == Some(&key)))
+    }
+}
+
 /// A row's print in each notation of numbers and dates. They differ only if a cell has two meanings.
-struct Print([u64; NOTATIONS]);
+pub(super) struct Print([u64; NOTATIONS]);
 
 impl Print {
     /// Each with its notation mixed in, so that `03/04` does not match `04/03` as read the other way.
-    fn tagged(&self) -> impl Iterator<Item = u64> {
+    pub(super) fn tagged(&self) -> impl Iterator<Item = u64> {
         self.0.iter().zip(1..).map(|(print, tag)| print ^ tag)
     }
 
-    fn stored(&self) -> Vec<u64> {
+    /// What it has in common with a row that has only one meaning.
+    pub(super) fn plain(&self) -> [u64; NOTATIONS] {
+        self.0
+    }
+
+    pub(super) fn stored(&self) -> Vec<u64> {
         if self.0 == [self.0[0]; NOTATIONS] { vec![self.0[0]] } else { self.tagged().collect() }
     }
 }
 
-/// How many earlier rows have each print.
-#[derive(Default)]
-struct Earlier(HashMap<u64, usize>);
+/// The cells from which a print is made. Without columns, it is made from the whole payload.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct View {
+    /// An empty name stands for an empty cell.
+    pub(super) columns: Vec<String>,
+    /// How many of the last columns may be in any order.
+    pub(super) unordered: usize,
+    /// The column that has left the payload to become the key.
+    pub(super) key: Option<String>,
+}
 
-impl Earlier {
-    fn add(&mut self, prints: impl IntoIterator<Item = u64>) {
-        for print in prints {
-            *self.0.entry(print).or_default() += 1;
-        }
+impl View {
+    /// All columns of a table.
+    pub(super) fn of(table: Option<&ImportTable>) -> Self {
+        let Some(ImportTable { columns, key_columns, .. }) = table else { return Self::default() };
+        let key = key_columns.iter().find(|column| !columns.is_empty() && !columns.contains(column)).cloned();
+        Self { columns: columns.iter().chain(&key).cloned().collect(), unordered: 0, key }
     }
+}
 
-    /// Takes one row with this print, so that it matches no other. Returns whether there was one.
-    fn take(&mut self, print: &Print) -> bool {
-        let mut take =
-            |print: u64| self.0.get_mut(&print).filter(|count| **count > 0).map(|count| *count -= 1).is_some();
-        print.0.iter().any(|print| take(*print)) || print.tagged().filter(|print| take(*print)).count() > 0
+/// What a print is made from.
+#[derive(Clone, Copy)]
+pub(super) struct Values<'v> {
+    pub(super) payload: &'v Json,
+    pub(super) key: Option<&'v Label>,
+    pub(super) lane: Option<&'v Label>,
+}
+
+impl<'v> From<&'v JobSpec> for Values<'v> {
+    fn from(job: &'v JobSpec) -> Self {
+        Self { payload: &job.payload, key: job.key.as_ref(), lane: job.lane.as_ref() }
+    }
+}
+
+impl<'v> From<&'v Identity> for Values<'v> {
+    fn from(job: &'v Identity) -> Self {
+        Self { payload: &job.payload, key: job.key.as_ref(), lane: job.lane.as_ref() }
     }
 }
 
@@ -72,27 +113,13 @@ pub(crate) fn has_made_way(job: &JobView) -> bool {
     job.state() == State::Cancelled && job.job.detail.is_withdrawn()
 }
 
-/// The columns by which the rows of two tables are compared, as the earlier and the new one name them. Without columns,
-/// whole payloads are compared.
-fn comparable(earlier: Option<&ImportTable>, new: Option<&ImportTable>) -> Option<(Vec<String>, Vec<String>)> {
-    let earlier = earlier.map_or_default(|table| table.columns.clone());
-    let Some(new) = new.map(|table| &table.columns).filter(|_| !earlier.is_empty()) else {
-        return Some((earlier.clone(), earlier));
-    };
-    let shared: Vec<_> = earlier.iter().filter(|column| new.contains(column)).cloned().collect();
-    let added = new.iter().filter(|column| !earlier.contains(column));
-    if new.len() == earlier.len() {
-        // The new headings stand for those that are gone, in their order.
-        let mut added = added;
-        let renamed =
-            earlier.iter().filter_map(|column| if shared.contains(column) { Some(column) } else { added.next() });
-        return Some((earlier.clone(), renamed.cloned().collect()));
-    }
-    (2 * shared.len() > earlier.len().min(new.len())).then(|| (shared.clone(), shared))
-}
-
 fn request_of(request: &ImportRequest) -> Option<String> {
     request.key_and_digest.as_ref().map(|(key, _)| sha256(key))
+}
+
+fn hash<'t>(texts: impl IntoIterator<Item = &'t str>) -> u64 {
+    let digest = texts.into_iter().fold(Sha256::new(), |digest, text| digest.chain_update(text).chain_update([0]));
+    digest.finalize().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
 impl Import {
@@ -100,8 +127,8 @@ impl Import {
         format!("prints {} {} ", self.queue, self.id)
     }
 
-    fn columns(&self) -> &[String] {
-        self.table.as_ref().map_or(&[], |table| &table.columns)
+    pub(super) fn view(&self) -> View {
+        View::of(self.table.as_ref())
     }
 
     /// Release 0.5 has recorded no such count.
@@ -111,33 +138,27 @@ impl Import {
 }
 
 impl Importer {
-    /// The indexes of the rows that would be added, although an earlier import without unique keys had the same values.
-    /// For a row that has no unique key itself, every earlier import counts.
-    pub(crate) async fn repeats(&self, request: &ImportRequest) -> Result<Vec<usize>> {
-        if request.file.is_none() || request.jobs.is_empty() {
-            return Ok(Vec::new());
-        }
-        let encrypted = self.ledger.encrypts().then(|| self.encrypted(request.clone())).transpose()?;
-        perform(&self.ledger).repeats(self.namespace.clone(), encrypted.as_ref().unwrap_or(request)).await
-    }
-
     /// Only the keyed digest of an encrypted payload may be stored, so another spelling gives another print.
-    fn print(&self, payload: &Json, lane: Option<&Label>, columns: &[String]) -> Result<Print> {
-        let mut texts = [(); NOTATIONS].map(|()| lane.map_or_default(ToString::to_string));
-        if columns.is_empty() || self.ledger.encrypts() || is_encrypted(payload) {
-            let digest = self.digest_of(payload)?;
-            texts.iter_mut().for_each(|text| _ = write!(text, "\0{digest}"));
-        } else {
-            let cells = Cells::of(payload);
-            for cell in columns.iter().map(|column| cells.text(column)) {
-                for (text, value) in texts.iter_mut().zip(values_by_notation(&cell)) {
-                    text.extend(["\0", &value]);
-                }
-            }
+    pub(super) fn print(&self, Values { payload, key, lane }: Values<'_>, view: &View) -> Result<Print> {
+        let [key, lane] = [key, lane].map(|label| label.map_or("", Label::as_str));
+        if view.columns.is_empty() || self.ledger.encrypts() || is_encrypted(payload) {
+            let key = if view.columns.is_empty() || view.key.is_some() { key } else { "" };
+            return Ok(Print([hash([lane, key, &self.digest_of(payload)?.to_string()]); NOTATIONS]));
         }
-        let hash = |text: &String| Sha256::digest(text).first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
-        let first = hash(&texts[0]);
-        Ok(Print(texts.each_ref().map(|text| if *text == texts[0] { first } else { hash(text) })))
+        let cells = Cells::of(payload);
+        let text = |column| if view.key.as_ref() == Some(column) { key.into() } else { cells.text(column) };
+        let texts: Vec<_> = view.columns.iter().map(text).collect();
+        let values: Vec<_> = texts.iter().map(|text| values_by_notation(text)).collect();
+        // A lane that comes from a column makes no difference of its own.
+        let lane =
+            if !lane.is_empty() && cells.0.keys().any(|column| cells.text(column).trim() == lane) { "" } else { lane };
+        let print = |notation: usize| {
+            let mut values: Vec<&Cow<'_, str>> = values.iter().map(|value| &value[notation]).collect();
+            values[view.columns.len() - view.unordered..].sort_unstable();
+            hash([lane].into_iter().chain(values.into_iter().map(AsRef::as_ref)))
+        };
+        let has_one_meaning = values.iter().all(|value| value.iter().all(|other| *other == value[0]));
+        Ok(Print(if has_one_meaning { [print(0); NOTATIONS] } else { std::array::from_fn(print) }))
     }
 
     async fn save_prints(&self, import: &Import, prints: &[u64], request: Option<String>) -> Result<()> {
@@ -150,10 +171,10 @@ impl Importer {
     }
 
     /// Call it before the jobs are added, so that a crash cannot leave them unknown.
-    pub(crate) async fn keep_prints(&self, import: &Import, request: &ImportRequest, jobs: &[&JobSpec]) -> Result<()> {
-        let mut prints = Vec::new();
-        for job in jobs.iter().filter(|_| import.keyless > 0) {
-            prints.extend(self.print(&job.payload, job.lane.as_ref(), import.columns())?.stored());
+    pub(crate) async fn keep_prints(&self, import: &Import, request: &ImportRequest, added: &[usize]) -> Result<()> {
+        let (view, mut prints) = (import.view(), Vec::new());
+        for index in added.iter().filter(|_| import.keyless > 0) {
+            prints.extend(self.print((&request.jobs[*index]).into(), &view)?.stored());
         }
         self.save_prints(import, &prints, request_of(request)).await
     }
@@ -162,7 +183,8 @@ impl Importer {
     pub(crate) async fn keep_corrected_print(&self, job: &Identity, payload: &Json) -> Result<()> {
         let import = if job.dedup_key.is_none() { Imports::of(&self.ledger).of_job(job).await? } else { None };
         let Some(import) = import.filter(|import| import.keyless > 0) else { return Ok(()) };
-        self.save_prints(&import, &self.print(payload, job.lane.as_ref(), import.columns())?.stored(), None).await
+        let print = self.print(Values { payload, ..job.into() }, &import.view())?;
+        self.save_prints(&import, &print.stored(), None).await
     }
 
     pub(crate) async fn forget_prints(&self, import: &Import) -> Result<()> {
@@ -173,89 +195,20 @@ impl Importer {
         Ok(())
     }
 
-    /// Adds the rows of an import as these columns show them: from its prints if it has such, or else from its jobs.
-    async fn recall(
-        &self,
-        import: &Import,
-        columns: &[String],
-        request: Option<&str>,
-        earlier: &mut Earlier,
-    ) -> Result<()> {
-        let pages = if import.keyless > 0 { PAGES.all(&self.ledger, &import.pages()).await? } else { Vec::new() };
-        // A request that is sent again does not repeat its own rows.
-        if request.is_some() && pages.iter().any(|page| page.value.request.as_deref() == request) {
-            return Ok(());
+    /// The queue's latest imports, and all older ones that have prints, newest first.
+    pub(crate) async fn printed_imports(&self) -> Result<Vec<Printed>> {
+        let (prefix, mut by_import) = (format!("prints {} ", self.namespace), BTreeMap::<String, Vec<_>>::new());
+        for page in PAGES.all(&self.ledger, &prefix).await? {
+            let id = page.key[prefix.len()..].split(' ').next().unwrap_or_default();
+            by_import.entry(id.into()).or_default().push(page.value);
         }
-        let is_stored = import.keyless > 0 && columns == import.columns();
-        for page in pages.iter().filter(|_| is_stored) {
-            let prints = page.value.prints.as_bytes().chunks(DIGITS).filter_map(|digits| str::from_utf8(digits).ok());
-            earlier.add(prints.filter_map(|digits| u64::from_str_radix(digits, 16).ok()));
+        let mut printed = Vec::new();
+        for import in self.latest_imports().await? {
+            printed.push(Printed { pages: by_import.remove(import.id.as_str()).unwrap_or_default(), import });
         }
-        if is_stored && import.cancelled_at.is_none() {
-            return Ok(());
+        for (id, pages) in by_import.into_iter().rev() {
+            printed.extend(IMPORTS.get(&self.ledger, &id).await?.map(|stored| Printed { import: stored.value, pages }));
         }
-        let visit = |job: JobView| {
-            let print = || self.print(job.payload(), job.job.identity.lane.as_ref(), columns);
-            match (is_stored, has_made_way(&job)) {
-                (true, true) => _ = earlier.take(&print()?),
-                (false, false) => earlier.add(print()?.stored()),
-                _ => {}
-            }
-            Ok(())
-        };
-        self.ledger.jobs().for_each(JobQuery::new().import(import.id.as_str()), visit).await.map(drop)
-    }
-}
-
-impl ImportOps<'_> {
-    /// [`Importer::repeats`] for the caller.
-    pub(crate) async fn repeats(&self, namespace: &Namespace, request: &ImportRequest) -> Result<Vec<usize>> {
-        let queue = self.queue(Right::Add, namespace)?;
-        let Some(SourceFile { table, .. }) = &request.file else { return Ok(Vec::new()) };
-        let config = queue.config().await?;
-        let is_new = |index: &usize| {
-            request.origins.as_ref().is_none_or(|origins| origins.get(*index).is_none_or(Option::is_none))
-        };
-        let (keyed, keyless): (Vec<_>, Vec<_>) = (0..request.jobs.len())
-            .filter(is_new)
-            .partition(|index| config.complete(&request.jobs[*index]).dedup.is_some());
-
-        // By the new table's columns, and by whether rows with unique keys are compared too.
-        let (mut groups, own) = (BTreeMap::<_, Earlier>::new(), request_of(request));
-        for import in queue.latest_imports().await? {
-            let is_relevant = import.has_keyless_rows() || (!keyless.is_empty() && import.table.is_some());
-            let columns = comparable(import.table.as_ref(), table.as_ref()).filter(|_| is_relevant);
-            if let Some((earlier, new)) = columns
-                && self.has_added(&import).await?
-            {
-                let group = groups.entry((new, import.has_keyless_rows())).or_default();
-                queue.recall(&import, &earlier, own.as_deref(), group).await?;
-            }
-        }
-        let mut is_repeat = vec![false; request.jobs.len()];
-        for ((columns, covers_keyed), mut earlier) in groups {
-            for &index in keyless.iter().chain(keyed.iter().filter(|_| covers_keyed)) {
-                let JobSpec { payload, lane, .. } = &request.jobs[index];
-                is_repeat[index] = is_repeat[index] || earlier.take(&queue.print(payload, lane.as_ref(), &columns)?);
-            }
-        }
-        // A row that its key keeps out needs no question.
-        if keyed.iter().any(|index| is_repeat[*index]) {
-            let fates = queue.fates(request).await?;
-            let compared = queue.compare(request, &fates).await?.compared;
-            for index in keyed {
-                is_repeat[index] &= matches!(fates[index], Fate::New) && !compared.contains(&index);
-            }
-        }
-        Ok((0..is_repeat.len()).filter(|index| is_repeat[*index]).collect())
-    }
-
-    /// Whether an import has added jobs, even if its sender was interrupted before it could record that.
-    pub(crate) async fn has_added(&self, import: &Import) -> Result<bool> {
-        if import.added > 0 || import.finished_at.is_some() {
-            return Ok(import.added > 0);
-        }
-        let Some(stored) = IMPORTS.get(&self.ledger, import.id.as_str()).await? else { return Ok(false) };
-        Ok(self.recount(stored).await?.added > 0)
+        Ok(printed)
     }
 }

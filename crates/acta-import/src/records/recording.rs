@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use acta::internal::MAX_WARNINGS;
 use acta::internal::Records;
+use acta::internal::grants::{Right, Scope};
 use acta::internal::random_hex;
 use acta::internal::text::TimeExt;
 use acta::ops::Added;
@@ -12,6 +13,7 @@ use acta_core::interface::RecordKind;
 use acta_core::model::{JobSpec, set_import};
 use acta_core::{Error, Label, Name, Namespace, Result};
 
+use super::repeats::{Repeats, gaps_in_key};
 use super::ties::Tie;
 use super::{IMPORTS, Import, ImportCounts, KEPT_MS};
 use crate::matching::{Comparison, SheetRow};
@@ -29,6 +31,8 @@ pub(crate) struct SourceFile {
     /// For a table: the row of each job.
     pub(crate) rows: Vec<SheetRow>,
     pub(crate) table: Option<ImportTable>,
+    /// If it was compared with the earlier imports: the rows that are left out for the sake of their jobs.
+    pub(crate) repeats: Option<Repeats>,
 }
 
 impl SourceFile {
@@ -168,8 +172,15 @@ impl ImportOps<'_> {
         (import.has_unnamed, import.job_name) = (needs_name && name.is_none(), name);
         import.rows = request.jobs.len() as u64;
         let config = queue.config().await?;
-        let is_keyless = |job: &&JobSpec| job.dedup.is_none() && !(config.unique_keys && job.key.is_some());
+        let is_keyless = |job: &&JobSpec| {
+            let is_unique = job.dedup.is_some() || (config.unique_keys && job.key.is_some());
+            !is_unique || !gaps_in_key(job, import.table.as_ref()).is_empty()
+        };
         import.keyless = request.jobs.iter().filter(is_keyless).count() as u64;
+        let is_operator = self.rights.may(Right::Operate, Scope::Queue(&import.queue));
+        if let Some(table) = import.table.as_mut().filter(|_| !is_operator) {
+            queue.keep_earlier_layout(table).await?;
+        }
         let earlier = self.earlier_import(&import.queue, &import.sha256).await?;
         import.save(&self.ledger, None).await?;
         if earlier.is_none() {
@@ -177,7 +188,7 @@ impl ImportOps<'_> {
         }
         let corrects = request.origins.is_some();
         let lines = request.file.as_ref().map_or_default(SourceFile::lines);
-        let (mut outcome, mut comparison) = match queue.add_file(&import, request).await {
+        let (mut outcome, mut comparison) = match self.add_file(queue, &import, request).await {
             Err(error) if !error.is_outcome_unknown() => {
                 // If this fails too, the first error says why.
                 let _ = self.forget_import(&import).await;
@@ -193,11 +204,14 @@ impl ImportOps<'_> {
         let are_recorded = is_repeat && earlier.as_ref().is_some_and(|earlier| earlier.conflicts > 0);
         let conflicts = if are_recorded { &[][..] } else { &outcome.conflicts };
         // The jobs are added, so a failure here must not fail the call. The next count repairs the record.
-        if !is_repeat && let Err(error) = queue.supersede_conflicts(&import).await {
-            warnings.push(format!("the conflicts of an earlier import of this file stay open: {error}"));
-        }
-        match self.complete(import, &outcome.items, conflicts, if is_repeat { &[] } else { &ties }, corrects).await {
-            Ok(import) => outcome.import = import,
+        let ties = if is_repeat { &[][..] } else { &ties };
+        match self.complete(import.clone(), &outcome.items, conflicts, ties, corrects).await {
+            Ok(recorded) => {
+                outcome.import = recorded;
+                if !is_repeat && let Err(error) = queue.supersede_conflicts(&import, is_operator).await {
+                    warnings.push(format!("the conflicts of an earlier import of this file stay open: {error}"));
+                }
+            }
             Err(error) => warnings.push(format!("the import {id} was not recorded in full: {error}")),
         }
         if is_repeat {

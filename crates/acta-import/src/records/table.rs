@@ -1,6 +1,6 @@
 //! What an import has learnt about its table. Later corrections of its rows go by that.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use acta::Ledger;
 use acta_core::{Error, Identity, Json, Label, Name, Result};
@@ -8,6 +8,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use crate::Imports;
+use crate::file::normalized;
 use crate::spelling::{join_key, split_key};
 
 /// How the cells of a CSV file or a workbook were read.
@@ -46,7 +47,8 @@ pub struct Layout {
     pub(crate) height: u8,
     /// For each heading that could be data, whether it sets a field.
     pub(crate) fields: BTreeMap<String, bool>,
-    pub(crate) skips_sections: bool,
+    /// The digests of the lines of one cell that are left out.
+    pub(crate) sections: BTreeSet<String>,
 }
 
 /// The members of a payload, as the cells of a row.
@@ -69,6 +71,12 @@ impl Cells {
         let Some(json) = self.0.get(column).map(Json::as_str) else { return String::new() };
         serde_json::from_str::<Option<String>>(json).map_or_else(|_| json.into(), Option::unwrap_or_default)
     }
+}
+
+/// The one of these columns that has this name, or else one that differs only in case and spacing.
+pub(crate) fn named_like<'c>(columns: &'c [String], name: &str) -> Option<&'c String> {
+    let loosely = || columns.iter().find(|column| normalized(column) == normalized(name));
+    columns.iter().find(|column| *column == name).or_else(loosely)
 }
 
 /// The values of so many columns in a key.

@@ -149,6 +149,8 @@ fn short_files_in_windows_1252_are_read_without_a_warning() {
     assert!(
         outcome(encoding_rs::WINDOWS_1252.encode(&late).0, &Options::default()).ends_with(r#"{"Vendor":"Müller"}"#)
     );
+    let mixed = [&b"Vendor\nM\xfcller\n"[..], "Köln".as_bytes()].concat();
+    assert!(outcome(mixed, &Options::default()).starts_with("line 3: this line is in UTF-8"));
     let unmarked: Vec<_> = "a,b\n1,2".encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert!(outcome(unmarked, &Options::default()).ends_with("or set --encoding"));
 }
@@ -163,6 +165,7 @@ fn a_doubtful_header_is_a_question() {
         ("Report,March\n\nReference,Amount\nA-1,4", "--header-row 3", r#"{"Reference":"A-1","Amount":"4"}"#),
         ("Vendors\nFirm,City\nAlder,Leeds", "--header-row 2", r#"{"Firm":"Alder","City":"Leeds"}"#),
         ("Firm\nAcme\nBolt\nSmith,Jones\nLee,Park", "--header-row 1", "line"),
+        ("Firm\nAcme\nBolt\nSmith,Jones\nLee,Park", "--delimiter tab", r#"{"Firm":"Acme"}"#),
         ("Customer name\nSmith, Jones\nLee, Park", "--header-row 1", "line"),
     ] {
         let found = after_answer(text, &Options::default(), answer);

@@ -52,6 +52,65 @@ fn a_row_with_some_signs_of_a_total_is_a_question() {
 }
 
 #[test]
+fn a_row_that_may_be_no_item_is_a_question_whatever_its_label() {
+    for (file, lines) in [
+        (
+            "Vendor,Amount,Invoice\nAlder,10,A-1\nAlder,20,A-2\nAlder,30,\nBirch,7,A-3\nBirch,7,\nCedar,1,A-4",
+            "lines 4, 6",
+        ),
+        ("Vendor,Amount\nAlder,10\n,20\n,30\nBirch,7\nCedar,1", "lines 3-4"),
+        ("Vendor,Amount\nAlder,10\nBirch,20\nTotal Energies,30", "line 4"),
+        ("Invoice,Amount\nA-1,10\nA-2,20\nA-3,70\nVAT,19\nGross,118", "lines 5-6"),
+        ("Vendor,City,Amount\nAlder,Leeds,10\nBirch,York,20\nCedar,York,5\nPrepared by,Accounts,", "line 5"),
+        ("Text,Amount\nOpening balance,900\nrent,20\nfuel,5\nClosing balance,875", "lines 2, 5"),
+        ("Text,Amount\nrent,20\nfuel,5\ntoll,7\n\nRecords,3", "line 6"),
+        ("Text,Amount\nrent,20\nfuel,5\ntoll,7\n\nBefore,90\nAfter,58", "lines 6-7"),
+        ("Invoice\nA-1\nA-2\nA-3\n3 rows selected", "line 5"),
+        ("Invoice,Text,Amount\nA-1,\"pipe,10\nA-2,hose 5\",20\nA-3,tap,7", "line 2"),
+    ] {
+        let found = outcome(file, &Options::default());
+        assert!(found.starts_with(&format!("{lines}: ")), "{file}\n{found}");
+    }
+    for total in ["*,,30", "Alder Total,,30"] {
+        let file = format!("Vendor,Invoice,Amount\nAlder,A-1,10\nAlder,A-2,20\n{total}");
+        assert_eq!(count(&outcome(file, &Options::default())), 2, "{total}");
+    }
+}
+
+#[test]
+fn a_remembered_answer_does_not_swallow_an_item() {
+    let remembering = |file: &str, flags| {
+        let table = read(file, &answered(&Options::default(), flags)).unwrap().table.unwrap();
+        Options { earlier: vec![table], ..Options::default() }
+    };
+    let two_rows = "Invoice,Amount,Vendor\nnumber,net,name\nA-1,5,Alder\nA-2,6,Birch";
+    let options = remembering(two_rows, "--header-row 1 --header-height 2");
+    for file in [two_rows, "Invoice,Amount,Vendor\nA-3,5,Alder\nA-4,6,Birch"] {
+        assert_eq!(count(&outcome(file, &options)), 2, "{file}");
+    }
+    let sections = "Vendor,Day,Amount\nOpen items\nAlder,2031-03-04,5\nBirch,2031-03-05,6\nCedar,2031-03-05,7";
+    let options = remembering(sections, "--skip sections");
+    assert_eq!(count(&outcome(sections, &options)), 3);
+    assert!(outcome(format!("{sections}\nDune"), &options).starts_with("line 6: has only one cell"));
+}
+
+#[test]
+fn a_merged_amount_is_a_question() {
+    let mut workbook = Workbook::new();
+    let sheet = workbook.add_worksheet().write_row(0, 0, ["Invoice", "Amount"]).unwrap();
+    sheet.write_column(1, 0, ["A-1", "A-2"]).unwrap();
+    sheet.merge_range(1, 1, 2, 1, "", &Format::new()).unwrap().write(1, 1, 500).unwrap();
+    assert_eq!(count(&after_answer(workbook.save_to_buffer().unwrap(), &Options::default(), "--skip merged")), 1);
+}
+
+#[test]
+fn dates_with_dots_do_not_settle_the_order_of_those_with_slashes() {
+    let options = with_schema(json!({ "properties": { "Due": { "format": "date" } } }));
+    let found = after_answer("key,Due\nA,25.03.2031\nB,03/04/2031", &options, "--date-format dmy");
+    assert_eq!(found, r#"{"Due":"2031-03-25"}{"Due":"2031-04-03"}"#);
+}
+
+#[test]
 fn a_customer_called_total_is_an_item() {
     for row in ["Total;1003;70;c", "Total Energies;1003;70;c", "Total;1003;70;"] {
         let keyed = answered(&Options::default(), "--map key=Invoice");
@@ -207,6 +266,7 @@ fn a_mistake_in_an_answer_is_named() {
         ("--skip 9-7", "is not a line"),
         ("--skip 2-5 --take 4", "name line 4 twice"),
         ("--skip odd --take odd", "name odd twice"),
+        ("--header-row 9", "line 3: this is the last row"),
     ] {
         assert!(outcome(INVOICES, &answered(&Options::default(), flags)).contains(expected), "{flags}");
     }

@@ -105,7 +105,9 @@ impl Generator {
     fn save(&mut self, mut rows: Vec<Vec<String>>) -> String {
         let (delimiter, width) = ([",", ";", "\t"][self.below(3)], rows.iter().map(Vec::len).max().unwrap());
         if self.below(2) == 0 {
-            rows.iter_mut().for_each(|row| row.resize(width, String::new()));
+            for row in &mut rows {
+                row.resize(width, String::new());
+            }
         }
         let quoted = |cell: &String| if cell.contains(delimiter) { format!("\"{cell}\"") } else { cell.clone() };
         rows.iter().map(|row| row.iter().map(quoted).collect::<Vec<_>>().join(delimiter) + "\n").collect()

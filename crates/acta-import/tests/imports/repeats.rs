@@ -1,9 +1,9 @@
 //! No row is booked twice by default, with a key or without.
 
-use acta::ops::{Amendment, JobQuery, JobView};
+use acta::ops::{Amendment, JobQuery, JobSpec, JobView};
 use acta::{Failure, FailureKind, Json, Ledger, Outcome, State};
 use acta_import::file::{self, Intent, Options};
-use acta_import::{AddOutcome, Importer, Imports, with_imports};
+use acta_import::{AddOutcome, ImportRequest, Importer, Imports, with_imports};
 use acta_testkit::fixture::{Fixture, reference};
 
 use crate::answered;
@@ -23,17 +23,24 @@ impl Office {
         Self { ledger: with_imports(Ledger::by_clock(fixture.store.clone(), fixture.clock.clone())), fixture }
     }
 
-    async fn try_as(&self, text: &str, flags: &str, intent: Intent) -> Result<AddOutcome, String> {
+    fn queue(&self) -> Importer {
+        Importer::new(&self.ledger, &QUEUE.parse().unwrap())
+    }
+
+    async fn request(&self, text: &str, flags: &str, intent: Intent) -> Result<ImportRequest, String> {
         self.fixture.pass(1);
-        let queue = Importer::new(&self.ledger, &QUEUE.parse().unwrap());
+        let queue = self.queue();
         let options = Options { earlier: queue.earlier_tables().await.unwrap(), ..Options::default() };
         let mut options = if flags.is_empty() { options } else { answered(&options, flags) };
         options.replaces_failed = intent.replaces_failed;
         let read = file::read(&mut text.as_bytes(), &options, queue.namespace().family(), self.ledger.clock().now());
         let mut imported = read.unwrap();
         imported.file_name = Some("sheet.csv".into());
-        let request = imported.request(&queue, &intent).await.unwrap().map_err(|error| error.to_string())?;
-        Ok(queue.add(request).await.unwrap())
+        imported.request(&queue, &intent).await.unwrap().map_err(|error| error.to_string())
+    }
+
+    async fn try_as(&self, text: &str, flags: &str, intent: Intent) -> Result<AddOutcome, String> {
+        Ok(self.queue().add(self.request(text, flags, intent).await?).await.unwrap())
     }
 
     async fn import(&self, text: &str, flags: &str) -> AddOutcome {
@@ -93,15 +100,79 @@ async fn rows_without_a_key_are_known_in_any_spelling_or_layout() {
         ("Creditor;Invoice;Amount;Due\nAlder;41;12,5;04.03.31", "line 2"),
         ("Vendor;Invoice;Amount;Due;Status\nAlder;41;12,5;04.03.31;open", "line 2"),
         ("Vendor;Invoice;Amount\nAlder;41;12,5", "line 2"),
+        ("VENDOR;invoice;AMOUNT;due;Status\nAlder;41;12,50 €;04.03.31;open", "line 2"),
+        ("Payable;Sum;Invoice;Creditor\n04.03.31;12,5;41;Alder", "line 2"),
         ("Vendor;Invoice;Amount;Due\nAlder;41;12,5;04.03.31\nAlder;41;12,5;04.03.31", "line 2"),
     ] {
         assert_eq!(office.repeated(file, "").await, lines, "{file}");
     }
     assert_eq!(office.jobs().await.len(), 2, "nothing is added while a question is open");
     let april = format!("{MARCH}Alder;0041;12,50;03.04.2031\nBirch;0042;12,00;05.03.2031");
-    assert_eq!(created(&office.import(&april, "--skip repeats").await), [true, true]);
-    assert_eq!(created(&office.import(&april, "--skip repeats --take 3").await), [true]);
+    office.work(Outcome::Succeeded(None)).await;
+    assert_eq!(created(&office.import(&april, "--skip repeats").await), [false, true, true]);
+    assert_eq!(created(&office.import(&april, "--skip repeats --take 3").await), [true, false, false]);
     assert_eq!(created(&office.import(MARCH, "--take repeats").await), [true, true]);
+}
+
+#[tokio::test]
+async fn rows_that_differ_in_their_key_or_in_where_a_value_stands_are_no_repeats() {
+    let office = Office::new();
+    office.import("key,Debit,Credit\nA-1,5,0", "--allow-repeated-keys").await;
+    let later = office.import("key,Debit,Credit\nA-2,5,0\nA-1,0,5", "--allow-repeated-keys").await;
+    assert_eq!(created(&later), [true, true]);
+}
+
+#[tokio::test]
+async fn a_row_is_known_after_a_cell_of_its_key_was_filled_in_or_emptied() {
+    for key in [BY_INVOICE, "--map key=Invoice --map key=Vendor"] {
+        let gappy = MARCH.replace("0041", "");
+        let office = Office::new();
+        office.import(&gappy, &format!("{key} --take keyless")).await;
+        assert_eq!(office.repeated(MARCH, key).await, "line 2");
+        let office = Office::new();
+        office.import(MARCH, key).await;
+        assert_eq!(office.repeated(&gappy, &format!("{key} --take keyless")).await, "line 2");
+    }
+}
+
+#[tokio::test]
+async fn a_skipped_repeat_is_not_lost_with_the_import_that_it_counts_on() {
+    let office = Office::new();
+    let wrong = office.import(MARCH, "").await;
+    let running = office.fixture.claim_one(QUEUE, "r").await;
+    let later = "Creditor;Invoice;Amount;Due\nBirch;42;1200;05.03.31";
+    assert!(office.import(later, "--skip repeats").await.conflicts.is_empty());
+    office.cancel(&wrong).await;
+    assert!(office.has_alert().await, "the later file has lost its row");
+    assert_eq!(created(&office.import(MARCH, "--skip repeats").await), [false, true]);
+    let failure = Outcome::Failed(Failure::new(FailureKind::System, "down"));
+    office.fixture.settle(QUEUE, &running, failure).await.unwrap();
+    assert_ne!(office.jobs().await[0].state(), State::Cancelled, "the last file counts on it");
+}
+
+#[tokio::test]
+async fn of_two_files_that_are_checked_at_once_only_one_adds_the_same_rows() {
+    let office = Office::new();
+    let (first, second) =
+        (office.request(MARCH, "", Intent::default()).await, office.request(MARCH, "", Intent::default()).await);
+    let other = office.request("Vendor;Amount\nCedar;5", "", Intent::default()).await;
+    office.queue().add(first.unwrap()).await.unwrap();
+    assert!(office.queue().add(second.unwrap()).await.unwrap_err().to_string().contains("another import"));
+    office.queue().add(other.unwrap()).await.unwrap();
+    assert_eq!(office.jobs().await.len(), 3);
+}
+
+#[tokio::test]
+async fn rows_are_known_however_many_imports_the_ledger_has_had_since() {
+    let office = Office::new();
+    office.import(MARCH, "").await;
+    office.fixture.pass(1);
+    let busy = Importer::new(&office.ledger, &"busy".parse().unwrap());
+    for number in 0..1_001 {
+        let request = ImportRequest::new(vec![JobSpec::new(Json::null())]);
+        busy.add(request.imported_from("other.json", &format!("{number:064}"))).await.unwrap();
+    }
+    assert_eq!(office.repeated(MARCH, "").await, "lines 2-3");
 }
 
 #[tokio::test]
@@ -217,6 +288,17 @@ async fn a_row_that_was_cancelled_by_hand_keeps_its_key() {
 }
 
 #[tokio::test]
+async fn a_running_row_of_a_cancelled_import_makes_way_after_any_failure() {
+    let office = Office::new();
+    let wrong = office.import(MARCH, BY_INVOICE).await;
+    let running = office.fixture.claim_one(QUEUE, "r").await;
+    office.cancel(&wrong).await;
+    let rejection = Outcome::Failed(Failure { is_final: true, ..Failure::new(FailureKind::Business, "no") });
+    office.fixture.settle(QUEUE, &running, rejection).await.unwrap();
+    assert_eq!(created(&office.import(&MARCH.replace("12,50", "7"), BY_INVOICE).await), [true, true]);
+}
+
+#[tokio::test]
 async fn a_correction_file_is_cancelled_and_replaced_by_the_right_one() {
     for fails_again in [false, true] {
         let office = Office::new();
@@ -231,6 +313,9 @@ async fn a_correction_file_is_cancelled_and_replaced_by_the_right_one() {
             office.reject().await;
         }
         office.cancel(&wrong).await;
+        let undone = office.jobs().await.remove(0);
+        assert_eq!(undone.state(), State::Failed, "the row is still an open failure");
+        assert_eq!(undone.payload() == job.payload(), !fails_again, "unless it has run, it is as before");
         assert!(office.replace(&report("A-1,42,6"), "").await.items[0].replaced, "{fails_again}");
         let job = office.jobs().await.remove(0);
         assert_eq!(job.payload().as_str(), r#"{"Invoice":"A-1","Account":"0042","Amount":"6"}"#);

@@ -304,7 +304,7 @@ async fn read(
     let warnings: Vec<_> = for_files.map(|name| format!("ignored {name}: it applies only to files")).collect();
     let [map, keep, as_written, skip, take] =
         ["map", "keep", "asWritten", "skip", "take"].map(|name| params.take_all(name));
-    let mut given = ImportParams { map, keep, as_written, skip, take, ..params.parse()? };
+    let mut given = ImportParams { map, keep, skip, take, as_written, ..params.parse()? };
     given.skip.extend((given.skip_totals == Some(true)).then(|| "totals".into()));
     let (defaults, now) = (NewItem { unique: given.unique, name: given.job_name, ..defaults }, app.now());
     let format = match upload.media_type.as_str() {

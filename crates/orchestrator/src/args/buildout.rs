@@ -63,9 +63,9 @@ pub(crate) struct AddArgs {
     /// A JSON Lines, CSV or Excel file; - reads stdin
     ///
     /// Each JSON line is an object with `payload` and any of lane, key, unique, maxAttempts, retryable, runAt,
-    /// expiresAt, lease, priority, name and scheduledAt. Columns with these names set the same fields, except that
-    /// scheduledAt needs --map; the other columns form the payload. JSON lines may also have ref, after, always, timeout, onDuplicate,
-    /// maxDelay, metadata and cost. Flags supply defaults for fields that a row omits.
+    /// expiresAt, lease, priority, name, scheduledAt, ref, after, always, timeout, onDuplicate, maxDelay, metadata and
+    /// cost. A table's columns form the payload; one that is named like a field sets it, or is asked about. Flags supply
+    /// defaults for fields that a row omits.
     #[arg(long, value_name = "FILE")]
     pub(crate) from: Option<PathBuf>,
 

@@ -90,8 +90,8 @@ struct Shown {
 }
 
 async fn show(ledger: &Ledger, printer: &Printer, id: &str) -> Result<()> {
-    let import = Imports::of(&ledger).get(id).await?;
-    let conflicts = if import.conflicts > 0 { Imports::of(&ledger).conflicts(id).await? } else { Vec::new() };
+    let import = Imports::of(ledger).get(id).await?;
+    let conflicts = if import.conflicts > 0 { Imports::of(ledger).conflicts(id).await? } else { Vec::new() };
     if printer.is_json() {
         return printer.json(&Shown { import, conflicting_rows: conflicts });
     }

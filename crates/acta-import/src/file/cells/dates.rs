@@ -27,8 +27,9 @@ pub(crate) struct Dates {
     stated: Stated,
     /// The user's pattern, and those that start with the year.
     formats: Vec<String>,
-    /// The order of day and month that each column has shown.
-    orders: BTreeMap<usize, Evidence>,
+    /// The order of day and month that each column has shown, apart for dates with dots. A spreadsheet rewrites only
+    /// the dates that it understands, so those say nothing about the others.
+    orders: BTreeMap<(usize, bool), Evidence>,
     zone: Option<TimeZone>,
     syntax: Syntax,
     /// Set when a date was refused because it has two meanings.
@@ -63,6 +64,7 @@ impl Dates {
     }
 
     pub(crate) fn observe(&mut self, column: usize, cell: &str) {
+        let column = (column, cell.contains('.'));
         if self.stated == Stated::Nothing && self.orders.get(&column).is_none_or(Evidence::is_blank) {
             self.orders.entry(column).or_default().observe(&date_readings(cell.trim(), false));
         }
@@ -88,7 +90,7 @@ impl Dates {
         };
         match self
             .orders
-            .entry(column)
+            .entry((column, text.contains('.')))
             .or_default()
             .decide(date_readings(dotted.as_deref().unwrap_or(text), order.is_some()), order)
         {

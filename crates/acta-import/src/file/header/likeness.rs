@@ -47,7 +47,7 @@ fn nearest<'r>(rows: impl Iterator<Item = &'r Row> + Clone, of: &Row) -> impl It
 }
 
 /// Whether a row has a number, a code or an address of the same shape as one of these rows has in that column.
-fn resembles<'r>(row: &Row, others: impl Iterator<Item = &'r Row> + Clone) -> bool {
+fn resembles<'r>(row: &Row, others: &(impl Iterator<Item = &'r Row> + Clone)) -> bool {
     row.cells.iter().enumerate().any(|(column, cell)| {
         let mut others = others.clone().map(|other| other.cell(column));
         if cell.contains('@') {
@@ -84,7 +84,7 @@ pub(super) fn is_like_item(rows: &[Row]) -> bool {
     let recurs = |(column, cell): (usize, &String)| {
         row.has_cell(column) && below.iter().any(|other| other.cell(column) == cell && !other.repeats(row))
     };
-    resembles(row, nearest(below.iter(), row))
+    resembles(row, &nearest(below.iter(), row))
         || (!heads_values(rows) && (row.filled().any(holds_value) || row.cells.iter().enumerate().any(recurs)))
 }
 
@@ -93,7 +93,7 @@ pub(super) fn rivals(header: &Row, body: &[Row]) -> Vec<usize> {
     let is_narrow = header.width() == 1;
     let is_candidate = |index: &usize| {
         let (row, below) = (&body[*index], &body[index + 1..]);
-        (is_narrow || row.width() > 1) && !resembles(row, nearest(below.iter(), row)) && !row.repeats(header)
+        (is_narrow || row.width() > 1) && !resembles(row, &nearest(below.iter(), row)) && !row.repeats(header)
     };
     let (mut found, mut breaks) = (Vec::new(), Vec::new());
     // The rows that have one word among values, by that word and its column.
@@ -105,7 +105,7 @@ pub(super) fn rivals(header: &Row, body: &[Row]) -> Vec<usize> {
         let has_only_words = !row.filled().any(has_digit) && !row.is_rule();
         let is_wider = row.width() > header.width() && next.width() > header.width();
         match words[..] {
-            _ if index > 0 && resembles(row, above.clone()) && !row.follows_blank => {}
+            _ if index > 0 && resembles(row, &above) && !row.follows_blank => {}
             [column] if !row.follows_blank && !is_wider => {
                 by_word.entry((column, row.cell(column))).or_default().push(index);
             }

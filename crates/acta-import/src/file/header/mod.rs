@@ -10,7 +10,7 @@ use super::options::{Options, is_known, normalized};
 use super::outline::{Outline, ShownRow};
 use super::questions::{Choices, Question, place, ranges};
 use super::reading::Row;
-use super::syntax::{COLUMNS, HEADER_HEIGHT, HEADER_ROW, LAST_ROW, SKIP, TAKE};
+use super::syntax::{COLUMNS, DELIMITER, HEADER_HEIGHT, HEADER_ROW, LAST_ROW, SKIP, TAKE};
 use crate::records::table::Layout;
 
 /// How many rows may stand above a header.
@@ -33,11 +33,20 @@ fn names_a_field(row: &Row, options: &Options) -> bool {
     row.filled().any(|cell| is_known(cell, options))
 }
 
-/// Identifies a row by its words, because the dates and numbers in it may change from file to file.
-fn digest(row: &Row) -> Option<String> {
-    let words = row.cells.iter().enumerate().filter(|(_, cell)| likeness::is_word(cell));
-    let words: Vec<_> = words.map(|(column, cell)| format!("{column} {}", normalized(cell))).collect();
-    (!words.is_empty()).then(|| acta::internal::sha256(words.join("\n"))[..16].into())
+/// Identifies rows by their words, because the dates and numbers in them may change from file to file. Below the first
+/// row the shapes of those count too, which tell the second row of a header from an item.
+fn digest(rows: &[Row]) -> Option<String> {
+    let mut parts = Vec::new();
+    for (nth, row) in rows.iter().enumerate() {
+        for (column, cell) in row.cells.iter().enumerate().filter(|(column, _)| row.has_cell(*column)) {
+            if likeness::is_word(cell) {
+                parts.push(format!("{nth} {column} {}", normalized(cell)));
+            } else if nth > 0 {
+                parts.push(format!("{nth} {column} {}", likeness::shape(cell).collect::<String>()));
+            }
+        }
+    }
+    (!parts.is_empty()).then(|| acta::internal::sha256(parts.join("\n"))[..16].into())
 }
 
 /// One header from several rows. An upper heading also stands for the empty cells to its right that have a lower one.
@@ -132,7 +141,11 @@ impl Search<'_> {
             _ => rows[1..].iter().take(3).any(|below| below.width() > 1),
         };
         let doubt = "could be the header, or an item below one heading. Where does the table start?";
-        (!is_below_title).then(|| self.offer_header(question(doubt), 0))
+        let question = (!is_below_title).then(|| self.offer_header(question(doubt), 0))?;
+        if row.is_sparse || self.options.delimiter.is_some() {
+            return Some(question);
+        }
+        Some(question.offer("Each line is one cell", self.options.syntax, &[(DELIMITER, "tab")]))
     }
 
     /// The index and the height of the header, and whether an option or an earlier answer has chosen them.
@@ -141,11 +154,11 @@ impl Search<'_> {
         if let Some(line) = self.options.header_row {
             return (self.rows.partition_point(|row| row.line < line), height, true);
         }
-        let start = digest(&self.rows[first]);
+        let start = digest(&self.rows[first..=first]);
         let layout = self.options.layouts().find(|layout| Some(&layout.start) == start.as_ref());
         let remembered = layout.filter(|_| self.options.header_height.is_none()).and_then(|layout| {
-            let index =
-                self.rows.iter().take(LOOKAHEAD).position(|row| digest(row).as_ref() == Some(&layout.header))?;
+            let mut headers = self.rows.windows(layout.height.max(1).into()).take(LOOKAHEAD);
+            let index = headers.position(|rows| digest(rows).as_ref() == Some(&layout.header))?;
             let is_offered = index <= first || self.rivals(&self.rows[first], first + 1).contains(&index);
             is_offered.then_some((index, layout.height.into(), true))
         });
@@ -153,7 +166,7 @@ impl Search<'_> {
     }
 }
 
-/// Returns `None` for a file without rows.
+/// Returns `None` if the options put the header below the last row.
 pub(crate) fn find(mut rows: Vec<Row>, options: &Options, choices: &Choices, outline: &mut Outline) -> Option<Table> {
     outline.rows = rows.iter().take(LOOKAHEAD).map(ShownRow::of).collect();
     let search = Search { rows: &rows, options, choices };
@@ -164,7 +177,7 @@ pub(crate) fn find(mut rows: Vec<Row>, options: &Options, choices: &Choices, out
         let header = joined(rows.get(index..start).filter(|rows| !rows.is_empty())?);
         let question = search.ask_about_rivals(&search.rivals(&header, start), start);
         let question = question.or_else(|| search.ask_about_first(first).filter(|_| !is_chosen));
-        let digests = digest(&rows[first]).zip(digest(&rows[index]));
+        let digests = digest(&rows[first..=first]).zip(digest(&rows[index..start]));
         let layout = digests.map(|(start, header)| {
             let known = options.layouts().find(|layout| layout.header == header).cloned().unwrap_or_default();
             Layout { start, header, height: u8::try_from(height).unwrap_or(1), ..known }

@@ -12,7 +12,7 @@ use crate::file::errors::{Fault, Faults, ImportError, Result, at};
 use crate::file::header::Table;
 use crate::file::options::{Options, normalized};
 use crate::file::outline::ShownRow;
-use crate::file::questions::{Cause, Choice, Question, SHOWN_ROWS, place};
+use crate::file::questions::{Choice, Question, SHOWN_ROWS, place};
 use crate::file::reading::Row;
 use crate::file::syntax::{AS_WRITTEN, COLUMNS, DELIMITER, HEADER_ROW, MAP, REPEATED_KEYS, UNIQUE};
 use crate::spelling::{KEPT_DIGITS, is_rounded};
@@ -44,15 +44,11 @@ fn read_items(Table { header, body, layout: known, .. }: Table, collector: &mut 
         ))
     };
     collector.imported.columns = header.cells.iter().filter(|cell| !cell.trim().is_empty()).cloned().collect();
-    if layout.skips_sections {
-        collector.imported.choices.fall_back(Cause::Section, Choice::Skip);
-    }
-    let choices = &collector.imported.choices;
-    layout.skips_sections = choices.of_cause(Cause::Section) == Some(Choice::Skip);
 
     // Which columns there are depends on the items, and which rows are items depends on the key.
     let (named, _) = columns_of(&headings::completed(&header, &[]), &[])?;
-    let Sorted { items, mut doubts, summary } = sorting::sort(&header, body, &named, choices);
+    let Sorted { items, mut doubts, summary } =
+        sorting::sort(&header, body, &named, &collector.imported.choices, &mut layout.sections);
     let mut questions = Vec::new();
     let data = headings::data_columns((&header, &items), (options, family), &mut layout, &mut questions);
     let (columns, renamed) = columns_of(&headings::completed(&header, &items), &data)?;

@@ -159,9 +159,9 @@ impl Columns {
 
     pub(crate) fn table(&self, notation: &Notation<'_>) -> ImportTable {
         let members = self.all.iter().filter(|column| column.in_payload);
-        let mut table = ImportTable::default();
-        table.columns = members.take(RECORDED).map(|column| column.heading.clone()).collect();
-        table.key_columns = self.key_headings().into_iter().map(Into::into).collect();
+        let columns = members.take(RECORDED).map(|column| column.heading.clone()).collect();
+        let key_columns = self.key_headings().into_iter().map(Into::into).collect();
+        let mut table = ImportTable { columns, key_columns, ..ImportTable::default() };
         notation.describe(&mut table);
         table
     }

@@ -8,6 +8,7 @@ use crate::file::outline::{Outline, ShownRow};
 use crate::file::questions::{Cause, Choice, Choices, Doubts, Question, place};
 use crate::file::syntax::{REPLACE_FAILED, Syntax};
 use crate::matching::SheetRow;
+use crate::records::repeats::Repeats;
 use crate::records::table::Cells;
 use crate::{Exported, ImportMapping, ImportRequest, ImportTable, Importer};
 
@@ -76,7 +77,7 @@ impl Imported {
         }
         if self.choices.of_cause(Cause::Repeat) != Some(Choice::Take) {
             let repeats = queue.repeats(&request).await?;
-            self.settle_repeats(&mut request, &repeats);
+            self.settle_repeats(&mut request, repeats);
         }
         Ok(self.check_answered().map(|()| request))
     }
@@ -90,14 +91,17 @@ impl Imported {
         Err(ImportError { questions, outline, message: String::new() })
     }
 
-    /// Leaves out the rows with these indexes, or asks about them.
-    fn settle_repeats(&mut self, request: &mut ImportRequest, repeats: &[usize]) {
+    /// Leaves out these rows, or asks about them. One whose job may yet be cancelled stays in the request, to be tied to
+    /// that job.
+    fn settle_repeats(&mut self, request: &mut ImportRequest, mut repeats: Repeats) {
         let Some(file) = &mut request.file else { return };
         // The items of a JSON file are counted instead.
         let line = |index: usize| file.rows.get(index).map_or(index as u64 + 1, |row| row.line);
         let choice = |index: usize| self.choices.of_line(line(index)).or(self.choices.of_cause(Cause::Repeat));
-        let (mut doubts, mut skipped) = (Doubts::default(), Vec::new());
-        for &index in repeats.iter().filter(|index| **index < request.jobs.len()) {
+        let (mut doubts, mut lines, mut removed) = (Doubts::default(), Vec::new(), Vec::new());
+        for (index, job) in
+            std::mem::take(&mut repeats.rows).into_iter().filter(|(index, _)| *index < request.jobs.len())
+        {
             let show = || {
                 let cells = Cells::of(&request.jobs[index].payload);
                 let texts: Vec<_> = cells.0.keys().map(|column| cells.text(column)).collect();
@@ -105,18 +109,24 @@ impl Imported {
             };
             match choice(index) {
                 None => doubts.note(Cause::Repeat, line(index), show),
-                Some(Choice::Skip) => skipped.push(index),
+                Some(Choice::Skip) => {
+                    lines.push(line(index));
+                    match job {
+                        Some(_) => _ = repeats.rows.insert(index - removed.len(), job),
+                        None => removed.push(index),
+                    }
+                }
                 Some(Choice::Take) => {}
             }
         }
         self.questions.extend(doubts.questions(self.syntax));
-        if !skipped.is_empty() {
-            let lines: Vec<_> = skipped.iter().map(|index| line(*index)).collect();
+        if !lines.is_empty() {
             self.warnings.push(format!("{}: left out as {}", place(&lines), Cause::Repeat.noun()));
-            remove(&mut request.jobs, &skipped);
-            remove(&mut file.rows, &skipped);
-            request.origins.iter_mut().for_each(|origins| remove(origins, &skipped));
         }
+        remove(&mut request.jobs, &removed);
+        remove(&mut file.rows, &removed);
+        request.origins.iter_mut().for_each(|origins| remove(origins, &removed));
+        file.repeats = Some(repeats);
     }
 
     /// Keeps the mapping for the queue if the file was a table, and not a report. The items are added by then, so a

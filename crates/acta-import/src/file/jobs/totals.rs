@@ -31,6 +31,8 @@ pub(super) enum Verdict {
     Item,
     /// It has some signs of a total.
     Doubtful,
+    /// It is a sum, but does not say so.
+    UnnamedSum,
     /// It has only the word and a number, which is not the sum.
     WrongTotal,
     Total,
@@ -59,6 +61,8 @@ pub(super) struct Totals<'t> {
     items: usize,
     items_since_total: usize,
     previous: Option<&'t Row>,
+    /// The last row that was a sum.
+    last_total: Option<&'t Row>,
 }
 
 fn amounts(cell: &str) -> [Option<f64>; 2] {
@@ -73,8 +77,11 @@ fn is_word(text: &str) -> bool {
     WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 
-/// Whether a cell starts or ends with a word for a total, not counting a remark in brackets.
+/// Whether a cell starts or ends with a word for a total, not counting a remark in brackets, or is only stars.
 fn is_label(cell: &str) -> bool {
+    if !cell.is_empty() && cell.bytes().all(|byte| byte == b'*') {
+        return true;
+    }
     let text = cell.split('(').next().unwrap_or_default();
     let mut words = text.split(|character: char| !character.is_alphabetic()).filter(|word| !word.is_empty());
     words.next().into_iter().chain(words.next_back()).any(is_word)
@@ -90,7 +97,7 @@ impl<'t> Totals<'t> {
             Column { is_required: lacking <= 1.max(survey.rows.len() / 10), ..Column::default() }
         };
         let columns = (0..survey.columns.len()).map(column).collect();
-        Self { survey, columns, key_columns, items: 0, items_since_total: 0, previous: None }
+        Self { survey, columns, key_columns, items: 0, items_since_total: 0, previous: None, last_total: None }
     }
 
     pub(super) fn judge(&self, row: &Row) -> Verdict {
@@ -113,7 +120,8 @@ impl<'t> Totals<'t> {
             !self.key_columns.is_empty() && self.key_columns.iter().all(|key| others().any(|(index, _)| index == *key));
         let numbers = others().count() - texts.len();
         // The sum of one row is only a repeated value, which needs more evidence.
-        let fewest = if !gaps.is_empty() && label.is_some() { 1 } else { 2 };
+        let is_like_total = self.last_total.is_some_and(|total| gaps.iter().all(|gap| !total.has_cell(*gap)));
+        let fewest = if !gaps.is_empty() && (label.is_some() || is_like_total) { 1 } else { 2 };
         let sums = others().filter(|(index, cell)| self.is_sum(*index, cell, fewest)).count();
         let counts =
             others().filter(|(_, cell)| [self.items, self.items_since_total].map(Ok).contains(&cell.parse())).count();
@@ -125,13 +133,21 @@ impl<'t> Totals<'t> {
         let has_inner_gap = gaps.iter().any(|gap| *gap < row.end() && self.columns[*gap].is_required);
         let is_titled = label.is_some() && texts.len() <= usize::from(starts_with_word);
         let has_signs = (label.is_some() && sums > 0) || (starts_with_word && texts.is_empty());
+        // Without these, it may be a customer called Total Fuels, or a row that leaves out the name above it.
+        let is_last = self.survey.rows.last().is_some_and(|last| last.line == row.line);
+        let is_evident = match label {
+            Some(_) => starts_with_word || !gaps.is_empty(),
+            None => is_nameless && (is_last || gaps.len() > 1),
+        };
         if has_key {
             if label.is_some() && sums > 0 { Verdict::Doubtful } else { Verdict::Item }
-        } else if adds_up && !has_own_text && (label.is_some() || is_nameless) {
+        } else if adds_up && !has_own_text && is_evident {
             Verdict::Total
         } else if starts_with_word && texts.is_empty() && numbers > 0 && (has_inner_gap || numbers == 1) {
             Verdict::WrongTotal
-        } else if has_signs || (has_inner_gap && (adds_up || is_nameless || is_titled)) {
+        } else if adds_up {
+            Verdict::UnnamedSum
+        } else if has_signs || (has_inner_gap && (is_nameless || is_titled)) {
             Verdict::Doubtful
         } else {
             Verdict::Item
@@ -150,8 +166,8 @@ impl<'t> Totals<'t> {
     }
 
     pub(super) fn count(&mut self, row: &'t Row, verdict: Verdict) {
-        if matches!(verdict, Verdict::Total | Verdict::WrongTotal) {
-            self.items_since_total = 0;
+        if matches!(verdict, Verdict::Total | Verdict::WrongTotal | Verdict::UnnamedSum) {
+            (self.items_since_total, self.last_total) = (0, Some(row));
             self.columns.iter_mut().for_each(|column| column.since_total = Sums::default());
             return;
         }

@@ -45,6 +45,14 @@ pub(crate) fn decode<'b>(bytes: &'b [u8], options: &Options) -> Result<Cow<'b, s
         detector.guess(Some(WESTERN), Utf8Detection::Allow)
     });
     let (text, encoding, is_damaged) = encoding.decode(bytes);
+    let is_utf8 = |line: &[u8]| !line.is_ascii() && str::from_utf8(line).is_ok();
+    let is_guessed = options.encoding.is_none() && encoding.is_single_byte();
+    if let Some(index) = is_guessed.then(|| bytes.split(|byte| *byte == b'\n').position(is_utf8)).flatten() {
+        return Err(at(
+            index as u64 + 1,
+            "this line is in UTF-8, but others are not; save the whole file in one encoding",
+        ));
+    }
     let Some(start) = text.find(|character| character == '\0' || (is_damaged && character == '\u{fffd}')) else {
         return Ok(text);
     };

@@ -26,6 +26,8 @@ pub(crate) struct Row {
     pub(crate) follows_blank: bool,
     /// The cells that a workbook holds as numbers, dates or booleans, in order.
     pub(crate) typed: Vec<usize>,
+    /// The typed cells that it has from a row above, because they are merged.
+    pub(crate) merged: Vec<usize>,
     /// The cells that hold text and have the Text format, in order.
     pub(crate) formatted_as_text: Vec<usize>,
 }

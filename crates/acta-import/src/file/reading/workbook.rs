@@ -90,6 +90,7 @@ pub(crate) fn with_merged(
                 row.cells.resize(row.cells.len().max(column + 1), String::new());
                 row.cells[column].clone_from(text);
                 row.typed.extend(is_typed.then_some(column));
+                row.merged.extend(is_typed.then_some(column));
             }
         }
         row.typed.sort_unstable();

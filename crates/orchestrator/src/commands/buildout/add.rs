@@ -145,7 +145,9 @@ async fn dry_run(
     } else {
         printer.complain("dry run: nothing was changed");
     }
-    outcome.into_iter().for_each(|outcome| print_outcome(printer, outcome));
+    if let Some(outcome) = outcome {
+        print_outcome(printer, outcome);
+    }
     Ok(())
 }
 

@@ -44,7 +44,7 @@ async fn evaluate(
         readable.extend(status.error.is_none().then_some(name.as_str()));
     }
     let follows_imports = recipients.iter().any(|recipient| recipient.subscription.imports);
-    let imports = if follows_imports { Imports::of(&ledger).list(None, usize::MAX).await } else { Ok(Vec::new()) };
+    let imports = if follows_imports { Imports::of(ledger).list(None, usize::MAX).await } else { Ok(Vec::new()) };
     let imports = imports.map(|imports| imports.iter().filter_map(Import::as_finished).collect::<Vec<_>>());
     // One recipient's error does not hold up the others.
     let mut result = Ok(());
