@@ -153,6 +153,7 @@ export interface components {
             key?: components["schemas"]["Label"];
             line?: number;
             reason: string;
+            resolved?: boolean;
         };
         Deadline: number | components["schemas"]["Timestamp"];
         DeathsRequest: {
@@ -245,12 +246,18 @@ export interface components {
             hasUnnamed: boolean;
             id: components["schemas"]["Name"];
             jobName?: components["schemas"]["Name"];
+            keyless?: number;
             queue: components["schemas"]["Namespace"];
             replaced: number;
+            resolved?: number;
             rows: number;
             sentAt: components["schemas"]["Timestamp"];
             sha256: string;
             table?: components["schemas"]["ImportTable"];
+        };
+        ImportAnswer: {
+            label: string;
+            options: string;
         };
         ImportCounts: {
             cancelled: number;
@@ -260,11 +267,18 @@ export interface components {
             remaining: number;
             succeeded: number;
         };
+        ImportQuestion: {
+            answers: components["schemas"]["ImportAnswer"][];
+            rows: components["schemas"]["OutlineRow"][];
+            text: string;
+        };
         ImportTable: {
             columns?: string[];
             dateFormat?: string;
             decimalMark?: string;
             keyColumns?: string[];
+            layout?: Record<string, unknown>;
+            sheet?: string;
             timezone?: string;
         };
         Item: {
@@ -416,6 +430,7 @@ export interface components {
             columns: string[];
             headerRow?: number;
             rows: components["schemas"]["OutlineRow"][];
+            sheets?: string[];
         };
         OutlineRow: {
             line: number;
@@ -452,6 +467,7 @@ export interface components {
             detail: string;
             field?: string;
             outline?: components["schemas"]["Outline"];
+            questions?: components["schemas"]["ImportQuestion"][];
             status: number;
             title: string;
         };

@@ -145,7 +145,21 @@ fn operators_inspect_and_manage_jobs_lanes_and_queues() {
     all.write("rows.csv", "id,amount,lane,key,runAt\n1,\"1,50\",a,K1,\n2,,a,K2,\n3,7,b,,2h\n");
     let mut run = |code, arguments: &[&str]| all.run(code, arguments);
     run(0, &["queues", "list"]);
-    run(0, &["buildout", "add", "--queue", "transactions/t", "--from", "rows.csv"]);
+    run(
+        0,
+        &[
+            "buildout",
+            "add",
+            "--queue",
+            "transactions/t",
+            "--from",
+            "rows.csv",
+            "--map",
+            "lane=lane",
+            "--take",
+            "keyless",
+        ],
+    );
     run(0, &["buildout", "add", "--queue", "plain/plain", "--priority", "80", "--payload", "[1]"]);
     run(0, &["queues", "list"]);
     run(0, &["queues", "list", "--json"]);
