@@ -190,8 +190,8 @@ pub fn is_call(message: &[u8]) -> bool {
         file: Option<IgnoredAny>,
         origins: Option<IgnoredAny>,
     }
-    let name = message.strip_prefix(br#"[{"is":""#).and_then(|rest| rest.split(|byte| *byte == b'"').next());
-    match name.unwrap_or_default() {
+    // Every message starts with `[{"is":"NAME"`.
+    match message.split(|byte| *byte == b'"').nth(3).unwrap_or_default() {
         b"Add" => serde_json::from_slice(message)
             .is_ok_and(|(add, IgnoredAny): (Add, _)| add.file.is_some() || add.origins.is_some()),
         name => NAMES.iter().any(|own| own.as_bytes() == name),

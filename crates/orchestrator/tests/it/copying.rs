@@ -9,7 +9,7 @@ fn a_queue_of_several_parts_is_copied_through_every_provider() {
         (Fixture::on("sqlite"), Fixture::on("postgres"), Fixture::on("sqlite"), Fixture::on("file"));
     let rows: Vec<_> = (0..150).map(|n| format!("{n},{},{}", n % 7, "x".repeat(40_000))).collect();
     sqlite.write("rows.csv", &format!("key,lane,text\n{}", rows.join("\n")));
-    sqlite.ok("buildout add --queue transactions/t --unique --from rows.csv");
+    sqlite.ok("buildout add --queue transactions/t --map lane=lane --from rows.csv");
     let expected = sqlite.ok("jobs export --format jsonl");
     for (from, to) in [(&sqlite, &postgres), (&postgres, &second), (&second, &file)] {
         from.ok(&format!("copy --from {} --to {}", from.location(), to.location()));

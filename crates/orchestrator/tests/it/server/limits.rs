@@ -108,7 +108,7 @@ fn killed_workers_neither_exceed_a_limit_nor_leak_a_slot() {
             done == rows.len()
         });
         drop(workers);
-        fixture.ok("buildout add --queue q --job-name work --from rows.csv");
+        fixture.ok("buildout add --queue q --job-name work --from rows.csv --take repeats");
         assert_eq!(fixture.json("buildout claim --queue q --robot r --count 9").len(), 5);
     }
 }
