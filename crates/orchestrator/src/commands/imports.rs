@@ -44,7 +44,7 @@ pub(super) async fn imports(settings: &Settings, printer: &Printer, command: Imp
             let consequence = match (counts.remaining.of("remaining item"), replaced) {
                 (remaining, 0) => format!("{remaining} of {file} will be cancelled"),
                 (remaining, _) => format!(
-                    "{remaining} of {file} will be cancelled, and those that it has corrected, unless they have ended"
+                    "{remaining} of {file} will be cancelled, and its corrections taken back unless they have run"
                 ),
             };
             if !yes && !confirm::ask(printer, &consequence, confirm::PASS_YES).await? {
