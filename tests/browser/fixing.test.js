@@ -71,7 +71,7 @@ test("300 rows with three causes of failure end with no open failure, and every 
   await upload(file);
   await page.locator("#preview .warn", { hasText: "without a key are never deduplicated: 300" }).waitFor();
   await list(page, "Key column").selectOption("Reference");
-  await page.locator("#preview .field", { hasText: "INV-1000" }).waitFor();
+  await page.locator("#preview .field", { hasText: "INV-1000" }).first().waitFor();
   await button(page, "Add 300 items").click();
   const started = hook.next("alert.started");
   await drain(/51 business, 15 system/);

@@ -15,8 +15,7 @@ const textRow = (tag, texts) => element("tr", {}, ...texts.map((text) => element
 /** @param {Record<string, any>[]} items */
 export function table(items) {
   const payloads = items.map(({ payload }) => (JSON.stringify(payload).startsWith("{") ? payload : { payload }));
-  const hidden = items.every(({ key, dedupKey = key }) => dedupKey === key) ? ["payload", "dedupKey"] : ["payload"];
-  const fields = [...new Set(items.flatMap(Object.keys))].filter((name) => !hidden.includes(name));
+  const fields = [...new Set(items.flatMap(Object.keys))].filter((name) => name !== "payload");
   const columns = [...new Set(payloads.flatMap(Object.keys))].slice(0, MAX_COLUMNS);
 
   /** @type {(tag: string, values: unknown[]) => HTMLElement} */

@@ -71,6 +71,7 @@ fn a_row_that_may_be_no_item_is_a_question_whatever_its_label() {
         let found = outcome(file, &Options::default());
         assert!(found.starts_with(&format!("{lines}: ")), "{file}\n{found}");
     }
+    assert_eq!(count(&outcome("Amount,Vendor\n10,Alder\n20,Birch\n30,Total", &Options::default())), 2);
     for total in ["*,,30", "Alder Total,,30"] {
         let file = format!("Vendor,Invoice,Amount\nAlder,A-1,10\nAlder,A-2,20\n{total}");
         assert_eq!(count(&outcome(file, &Options::default())), 2, "{total}");

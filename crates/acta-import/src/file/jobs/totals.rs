@@ -136,7 +136,7 @@ impl<'t> Totals<'t> {
         // Without these, it may be a customer called Total Fuels, or a row that leaves out the name above it.
         let is_last = self.survey.rows.last().is_some_and(|last| last.line == row.line);
         let is_evident = match label {
-            Some(_) => starts_with_word || !gaps.is_empty(),
+            Some(label) => is_word(&normalized(row.cell(label))) || !gaps.is_empty(),
             None => is_nameless && (is_last || gaps.len() > 1),
         };
         if has_key {
