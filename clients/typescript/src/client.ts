@@ -7,6 +7,7 @@ import { chooseCipher } from "./encryption/choice.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
 import { refuseUnknown } from "./errors.js";
 import { get, Http, type Page, paged, type Request } from "./http.js";
+import { HttpTransport } from "./http-transport.js";
 import type { Item, JobOptions, WithPayload } from "./items.js";
 import type { ChildCounts, Graph, Job, JobRef, LinkedJob, LinkStatus, Retried } from "./job.js";
 import { isFinished, JobFailedError, toChildCounts, toJob, toLinkedJob } from "./job.js";
@@ -26,7 +27,7 @@ import { type Duration, limitMs } from "./time.js";
 import { checkTable, USUAL_TABLE } from "./transaction/outbox.js";
 import { checkRelay, refuseSharedRelay } from "./transaction/relay.js";
 import { writers } from "./transaction/writer.js";
-import { MAX_TRY_MS, Transport } from "./transport.js";
+import { MAX_TRY_MS } from "./transport.js";
 import { Watch } from "./watch.js";
 import type { Wire } from "./wire.js";
 import type { WorkerQueues } from "./worker/order.js";
@@ -143,13 +144,14 @@ export class Client {
     const isPrivate = isDatabaseUrl(String(url));
     // A test gives the application its server's URL, and the kit delivers the jobs.
     if (source && !isPrivate && !writers.ofTest?.(String(url))) refuseSharedRelay();
-    const channel = isPrivate
+    const transport = isPrivate
       ? new PrivateTransport(String(url), guarded, source ? [{ source, table: table ?? USUAL_TABLE }] : [])
-      : new Transport({ url: String(url), token, ca: pems }, guarded);
+      : new HttpTransport({ url: String(url), token, ca: pems }, guarded);
     this.#hooks = hooksOf("the client's middleware", options.middleware);
     const cipher = chooseCipher(this.#hooks.cipher, checkFlag("encrypt", encrypt));
-    this.#http = new Http(channel, limitMs("timeout", timeout), guarded, cipher, table);
-    const announcer = channel instanceof PrivateTransport && !relay ? new Announcer(this.#http, channel) : undefined;
+    this.#http = new Http(transport, limitMs("timeout", timeout), guarded, cipher, table);
+    const announcer =
+      transport instanceof PrivateTransport && !relay ? new Announcer(this.#http, transport) : undefined;
     this.#producer = new Producer(this.#http, checkFlag("wake", wake), this.#hooks.enqueue, announcer);
   }
 
@@ -374,7 +376,7 @@ export class Client {
 
   /** Closes the idle connections, for tools that look for open handles. The client stays usable, and a private server keeps running. */
   close(): void {
-    this.#http.channel.closeIdle();
+    this.#http.transport.close();
   }
 
   #read<Body>(path: string, options: CallOptions): Promise<Body> {

@@ -6,7 +6,7 @@ import { ActaError, ApiError, AttachmentError, LeaseLostError, QueueFullError, U
 import { decode } from "./json.js";
 import type { Logger } from "./logger.js";
 import { startTimer } from "./time.js";
-import { type Channel, type Exchange, LEDGER_HEADER, type RawResponse, TRY_MS } from "./transport.js";
+import { type Exchange, LEDGER_HEADER, type RawResponse, type Transport, TRY_MS } from "./transport.js";
 import type { Wire } from "./wire.js";
 
 export interface Request extends Exchange {
@@ -26,7 +26,7 @@ export interface Request extends Exchange {
 
 export interface Reply<Body> {
   body: Body;
-  headers: NodeJS.Dict<string[]>;
+  headers: NodeJS.Dict<string>;
   /** Whether an earlier try may have reached the server. */
   repeated: boolean;
 }
@@ -54,7 +54,7 @@ export class Http {
   #reported: Request | undefined;
 
   constructor(
-    readonly channel: Channel,
+    readonly transport: Transport,
     readonly timeoutMs: number,
     readonly logger: Logger,
     readonly cipher = new Cipher(),
@@ -90,8 +90,8 @@ export class Http {
           scope,
         );
         if ("status" in result) {
-          this.ledger ??= result.headers[LEDGER_HEADER]?.[0];
-          retryAfterMs = Number(result.headers["retry-after"]?.[0]) * 1000 || 0;
+          this.ledger ??= result.headers[LEDGER_HEADER];
+          retryAfterMs = Number(result.headers["retry-after"]) * 1000 || 0;
           const body = (request.answersInText && result.status === 200 ? undefined : this.#read(result)) as Body;
           this.#reported = undefined;
           scope.outage = undefined;
@@ -120,14 +120,14 @@ export class Http {
     }
   }
 
-  #exchange(request: Request, scope: Scope): ReturnType<Channel["exchange"]> {
+  #exchange(request: Request, scope: Scope): ReturnType<Transport["exchange"]> {
     let lookup: string | undefined;
-    const answer = this.channel.exchange(request, scope.signal, (pending) => (scope.lookup = lookup = pending));
+    const answer = this.transport.exchange(request, scope.signal, (pending) => (scope.lookup = lookup = pending));
     // A file or a large batch takes its time.
     if (request.upload || request.receive) return answer;
     const expectedMs = (request.heldMs ?? 0) + Math.max((request.tryMs ?? 0) - TRY_MS, 0);
     const cancel = startTimer(expectedMs + SILENCE_MS, () => {
-      const error = new UnavailableError(lookup ?? `${this.channel.host} does not answer`);
+      const error = new UnavailableError(lookup ?? `${this.transport.host} does not answer`);
       this.#noteOutage(request, scope, error, SILENCE_MS);
     });
     return answer.finally(cancel);
@@ -147,7 +147,7 @@ export class Http {
 
   #read({ status, headers, text }: RawResponse): unknown {
     if (status === 204 || text === undefined) return undefined;
-    const type = headers["content-type"]?.[0] ?? "";
+    const type = headers["content-type"] ?? "";
     const succeeded = status >= 200 && status < 300;
     const body = type.startsWith(succeeded ? "application/json" : "application/problem+json")
       ? objectIn(text)
@@ -155,8 +155,8 @@ export class Http {
     if (succeeded && body) return body;
 
     const problem: Partial<Record<keyof Wire<"Problem">, unknown>> = body ?? {};
-    const said = (value: unknown) => (typeof value === "string" ? this.channel.redact(value) : undefined);
-    const heading = `HTTP ${status} from ${this.channel.host}`;
+    const said = (value: unknown) => (typeof value === "string" ? this.transport.redact(value) : undefined);
+    const heading = `HTTP ${status} from ${this.transport.host}`;
     if (problem.code === "queue-full") throw new QueueFullError(said(problem.detail) ?? heading);
     if (TRANSIENT.has(status)) throw new UnavailableError(said(problem.detail) ?? heading);
     const advice =
@@ -166,7 +166,7 @@ export class Http {
     if (problem.cause === "damaged-file") throw new AttachmentError(detail);
     const [code, field] = [said(problem.code) ?? "unexpected", said(problem.field)];
     if (field && VERSION_FIELDS.test(field)) {
-      const remedy = `upgrade \`orchestrator serve\` at ${this.channel.host}`;
+      const remedy = `upgrade \`orchestrator serve\` at ${this.transport.host}`;
       throw new ApiError(`this client needs a newer server; ${remedy} (${field}: ${detail})`, status, code);
     }
     throw new ApiError(detail, status, code, field);

@@ -98,12 +98,14 @@ export class Producer {
         scope.signal.throwIfAborted();
         if (!database) {
           for (const item of items) item.givenQueue = batch.target.givenQueue;
+          // A private server joins concurrent enqueues itself.
+          if (this.http.transport.isPrivate) return this.#post(queue, items, scope, options.idempotencyKey);
           return this.#lines.add(queue, items, options.idempotencyKey, scope, (...all) => this.#post(queue, ...all));
         }
         const enqueue = { queue, items, outbox: this.http.outbox, wake };
         const writer = writerOf(this.http, this.announcer);
         if (database.dialect !== "postgres") return writer.toOutbox(database, enqueue, scope.signal);
-        const createLedger = isPostgresUrl(this.http.channel.url()) ? () => this.http.send(OPEN, scope) : undefined;
+        const createLedger = isPostgresUrl(this.http.transport.url()) ? () => this.http.send(OPEN, scope) : undefined;
         return writer.toPostgres(database, { createLedger, ...enqueue }, scope.signal);
       });
     });

@@ -5,16 +5,15 @@ import timers from "node:timers";
 export { performance } from "node:perf_hooks";
 
 /** A set-up file of vitest may install its fakes before this module is loaded. Their clock keeps the originals. */
-function real<Name extends keyof typeof timers>(name: Name): (typeof timers)[Name] {
-  const { clock } = timers[name] as { clock?: Record<string, (typeof timers)[Name]> };
-  return clock?.[`_${name}`] ?? timers[name];
+function real<Owner, Name extends keyof Owner & string>(owner: Owner, name: Name): Owner[Name] {
+  const { clock } = owner[name] as { clock?: Record<string, Owner[Name]> };
+  return clock?.[`_${name}`] ?? owner[name];
 }
 
-// eslint-disable-next-line @typescript-eslint/unbound-method -- It does not use `this`.
-export const { nextTick } = process;
-export const setTimeout = real("setTimeout");
-export const clearTimeout = real("clearTimeout");
-export const setInterval = real("setInterval");
-export const clearInterval = real("clearInterval");
-export const setImmediate = real("setImmediate");
-export const clearImmediate = real("clearImmediate");
+export const nextTick = real(process, "nextTick");
+export const setTimeout = real(timers, "setTimeout");
+export const clearTimeout = real(timers, "clearTimeout");
+export const setInterval = real(timers, "setInterval");
+export const clearInterval = real(timers, "clearInterval");
+export const setImmediate = real(timers, "setImmediate");
+export const clearImmediate = real(timers, "clearImmediate");

@@ -33,7 +33,7 @@ export class Watch {
       const job = toJob(body, this.http.cipher);
       const summary = JSON.stringify([job.state, job.attempts, job.progress]);
       const isNew = summary !== this.#last?.summary;
-      this.#version = headers["acta-version"]?.[0];
+      this.#version = headers["acta-version"];
       this.#last = { summary, obstacle: `${job.id} is still ${job.status}` };
       if (isNew || isFinished(job.state)) return job;
       await this.#pace(scope, sentAtMs);

@@ -195,5 +195,5 @@ test("they also ignore those of vitest", { full: true }, async (context) => {
     NO_COLOR: "1",
   });
   assert.deepEqual(await vitest.ended, [0, null], vitest.stdout + vitest.stderr);
-  assert.match(vitest.stdout, /Tests +2 passed/);
+  assert.match(vitest.stdout, /Tests +3 passed/);
 });

@@ -23,7 +23,8 @@ test("the first request starts one child for all clients, which only they can us
   const { run, servers } = application(context);
   const script = run(`
     import { subscribe } from "node:diagnostics_channel";
-    subscribe("http.client.request.start", ({ request }) => console.log("host", request.getHeader("host")));
+    const show = (socket) => socket.on("connect", () => console.log("host", "127.0.0.1:" + socket.remotePort));
+    subscribe("net.client.socket", ({ socket }) => show(socket));
     const other = new Client({ token: "is ignored" });
     console.log("made");
     await told();

@@ -23,7 +23,7 @@ export class Announcer {
 
   constructor(
     private readonly http: Http,
-    private readonly channel: PrivateTransport,
+    private readonly transport: PrivateTransport,
   ) {}
 
   /** Call it before a write, so that a client whose ledger is gone leaves no row for another ledger. */
@@ -53,7 +53,7 @@ export class Announcer {
     this.#isDue.set(body, () => false);
     const answered = this.#send(body, path, table);
     // After a synchronous transaction, the program may exit before the request is sent.
-    this.channel.tell(JSON.stringify({ path, table, ledger: this.http.ledger }));
+    this.transport.tell(JSON.stringify({ path, table, ledger: this.http.ledger }));
     const waited = new Promise<void>((resolve) => void answered.then(startTimer(WAIT_MS, resolve)).then(resolve));
     this.#settled = this.#settled.then(() => waited);
   }
@@ -63,8 +63,8 @@ export class Announcer {
     try {
       await untraced(() => this.http.call(request, { timeout: TIMEOUT_MS }));
       this.#refusal = undefined;
-      const told = this.channel.address();
-      this.#isDue.set(body, () => !told || this.channel.address() !== told);
+      const told = this.transport.address();
+      this.#isDue.set(body, () => !told || this.transport.address() !== told);
     } catch (error) {
       if (error instanceof ApiError && error.code === "other-ledger") this.#refusal = { error, path, table };
       const dueAtMs = performance.now() + PAUSE_AFTER_FAILURE_MS;

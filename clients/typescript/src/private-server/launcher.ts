@@ -1,6 +1,5 @@
 // Runs `orchestrator` as a child that ends with this process, for a private server and for the test kit.
 
-import { AsyncResource } from "node:async_hooks";
 import { type ChildProcess, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { messageOf } from "../thrown.js";
@@ -48,9 +47,6 @@ const USAGE_CODE = 2;
 const MISSING_CODE = 127;
 const MISSING_ERRORS: unknown[] = ["ENOENT", "ENOTDIR", "EACCES", "ENOEXEC", "EINVAL", "ERR_ACCESS_DENIED"];
 
-// The child outlives the call that starts it, and must not keep that call's `AsyncLocalStorage` values in memory.
-const outsideCalls = new AsyncResource("acta.launcher");
-
 /** Nothing of it keeps this process alive, so a caller that waits for `started` needs a timer of its own. */
 export class Launched {
   readonly started: Promise<Ready | Ended>;
@@ -64,12 +60,10 @@ export class Launched {
 
   constructor(binary: Binary, args: readonly string[], options: LaunchOptions) {
     this.#options = options;
-    this.#ended = outsideCalls
-      .runInAsyncScope(() => this.#run(binary.path, args))
-      .catch((error: NodeJS.ErrnoException): Ended => {
-        if (!MISSING_ERRORS.includes(error.code)) return { kind: "other", why: messageOf(error) };
-        return { kind: "missing", why: `${messageOf(error)}; ${binary.advice}` };
-      });
+    this.#ended = this.#run(binary.path, args).catch((error: NodeJS.ErrnoException): Ended => {
+      if (!MISSING_ERRORS.includes(error.code)) return { kind: "other", why: messageOf(error) };
+      return { kind: "missing", why: `${messageOf(error)}; ${binary.advice}` };
+    });
     this.started = Promise.race([this.#ready.promise, this.#ended]);
   }
 

@@ -6,6 +6,8 @@ import type { Logger } from "../logger.js";
 import type { Address } from "../transport.js";
 import { VERSION } from "../version.js";
 import { type Binary, findBinary } from "./binary.js";
+import { ChildTransport } from "./child-transport.js";
+import { outsideCalls } from "./context.js";
 import { type Ended, Launched, type LaunchOptions, type StartFailure } from "./launcher.js";
 import { type Lender, lenders } from "./loan.js";
 import { MARK, MARK_VARIABLE } from "./mark.js";
@@ -27,7 +29,7 @@ interface Registry {
   lastUsed?: PrivateServer;
 }
 
-const registry = shared<Registry>("privateServers", () => ({
+const registry = shared<Registry>("privateServersWithChannels", () => ({
   servers: new Map(),
   unused: new FinalizationRegistry((child) => child.release()),
 }));
@@ -42,7 +44,9 @@ export class PrivateServer {
   #logger: Logger | undefined;
   readonly #lender: Lender | undefined;
   #child: Launched | undefined;
+  #binary: Binary | undefined;
   #address: Address | undefined;
+  #transport: ChildTransport | undefined;
   #starting: Promise<StartFailure | undefined> | undefined;
 
   static of(url: string, outboxes: Outbox[]): PrivateServer {
@@ -76,6 +80,11 @@ export class PrivateServer {
     return this.#address;
   }
 
+  /** The way to the child, unless none is running. */
+  transport(): ChildTransport | undefined {
+    return this.#transport;
+  }
+
   noteUse(logger: Logger): void {
     registry.lastUsed = this;
     this.#logger = logger;
@@ -95,7 +104,7 @@ export class PrivateServer {
   async #start(): Promise<StartFailure | undefined> {
     if (this.#address) return undefined;
     if (this.#lender) return this.#lender.start();
-    const binary = findBinary();
+    const binary = (this.#binary = findBinary());
     const { env, ...ledger }: Connecting = isPostgresUrl(this.#url) ? connectAsPg(this.#url) : { url: this.#url };
     const input = JSON.stringify({
       ...ledger,
@@ -105,7 +114,7 @@ export class PrivateServer {
       outboxes: this.#outboxes,
     });
     const options = { env: { ...env, [MARK_VARIABLE]: undefined }, input, ...PrivateServer.#listen(new WeakRef(this)) };
-    const child = new Launched(binary, ["private-server"], options);
+    const child = outsideCalls(() => new Launched(binary, ["private-server"], options));
     this.#child = child;
     registry.unused.unregister(this);
     registry.unused.register(this, child, this);
@@ -133,11 +142,16 @@ export class PrivateServer {
 
   #moveTo(address: Address | undefined): void {
     this.#address = address;
+    this.#transport = address && new ChildTransport(address, { tooOld: this.#binary && tooOld(this.#binary) });
     for (const listener of this.listeners) listener(address);
   }
 }
 
-function explain({ path, advice }: Binary, { kind, why }: Ended): StartFailure {
-  const reason = kind === "usage" ? `${path} is of an earlier release than this client; ${advice}` : why;
+function tooOld({ path, advice }: Binary): string {
+  return `${path} is of an earlier release than this client; ${advice}`;
+}
+
+function explain(binary: Binary, { kind, why }: Ended): StartFailure {
+  const reason = kind === "usage" ? tooOld(binary) : why;
   return { message: `the private server did not start: ${reason}`, isLasting: kind !== "other" };
 }

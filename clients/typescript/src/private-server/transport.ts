@@ -4,19 +4,18 @@ import { onAbort, type Signal } from "../bounds.js";
 import { ActaError, UnavailableError } from "../errors.js";
 import type { Logger } from "../logger.js";
 import { startTimer } from "../time.js";
-import { type Address, type Channel, type NoResponse, PRIVATE_HOST, Transport, TRY_MS } from "../transport.js";
+import { type Address, type NoResponse, PRIVATE_HOST, type Transport, TRY_MS } from "../transport.js";
 import type { StartFailure } from "./launcher.js";
 import { type Outbox, PrivateServer } from "./server.js";
 
 const TOO_SLOW: StartFailure = { message: "the private server is still starting", isLasting: false };
 
-export class PrivateTransport implements Channel {
+export class PrivateTransport implements Transport {
   readonly host = PRIVATE_HOST;
+  readonly isPrivate = true;
   readonly #url: string;
   readonly #logger: Logger;
   readonly #server: PrivateServer;
-  /** The way to the child that it has used last. */
-  #current: { address: Address; transport: Transport } | undefined;
 
   constructor(url: string, logger: Logger, outboxes: Outbox[]) {
     this.#url = url;
@@ -52,28 +51,24 @@ export class PrivateTransport implements Channel {
   }
 
   redact(text: string): string {
-    return this.#current?.transport.redact(text) ?? text;
+    return this.#server.transport()?.redact(text) ?? text;
   }
 
-  closeIdle(): void {
-    this.#current?.transport.closeIdle();
+  close(): void {
+    this.#server.transport()?.close();
   }
 
-  exchange(...all: Parameters<Channel["exchange"]>): ReturnType<Channel["exchange"]> {
+  exchange(...all: Parameters<Transport["exchange"]>): ReturnType<Transport["exchange"]> {
     this.#server.noteUse(this.#logger);
     return this.#send(...all);
   }
 
-  #send(...[exchange, signal, onLookup]: Parameters<Channel["exchange"]>): ReturnType<Channel["exchange"]> {
-    const address = this.#server.address();
-    if (!address) {
-      return this.#awaitStart(signal, exchange.tryMs ?? TRY_MS).then((failure) =>
-        failure ? toNoResponse(failure) : this.#send(exchange, signal, onLookup),
-      );
-    }
-    if (this.#current?.address !== address)
-      this.#current = { address, transport: new Transport(address, this.#logger) };
-    return this.#current.transport.exchange(exchange, signal, onLookup);
+  #send(...[exchange, signal, onLookup]: Parameters<Transport["exchange"]>): ReturnType<Transport["exchange"]> {
+    const child = this.#server.transport();
+    if (child) return child.exchange(exchange, signal, onLookup);
+    return this.#awaitStart(signal, exchange.tryMs ?? TRY_MS).then((failure) =>
+      failure ? toNoResponse(failure) : this.#send(exchange, signal, onLookup),
+    );
   }
 
   /** The child does not keep the process alive. This wait's timer does. */

@@ -215,7 +215,7 @@ function partsOf(worker: Worker, server: Http) {
   if (!(worker instanceof Worker))
     throw new ValidationError("expected a worker from client.worker(), or a list of them");
   const { http, weights, handlers, schedules, graceMs } = worker.parts();
-  const [its, ours] = [http.channel.url(), server.channel.url()];
+  const [its, ours] = [http.transport.url(), server.transport.url()];
   // Its handlers probably use the same client, and would add jobs to a real ledger.
   if (its !== ours) {
     throw new ValidationError(

@@ -2,16 +2,17 @@
 // Only a test installs it, so that clients pay nothing for it in production.
 
 import { ActaError } from "../errors.js";
+import { HttpTransport } from "../http-transport.js";
 import { PrivateTransport } from "../private-server/transport.js";
 import { describeUrl } from "../private-server/url.js";
 import { writers } from "../transaction/writer.js";
-import { type Channel, LEDGER_HEADER, Transport } from "../transport.js";
+import { LEDGER_HEADER, type Transport } from "../transport.js";
 import { isSameServer, ledgerAt, running, type TestLedger } from "./ledger.js";
 import { writerFor } from "./staging.js";
 import { recordInTest } from "./steps.js";
 
-type Arguments = Parameters<Channel["exchange"]>;
-type Send = (...all: Arguments) => ReturnType<Channel["exchange"]>;
+type Arguments = Parameters<Transport["exchange"]>;
+type Send = (...all: Arguments) => ReturnType<Transport["exchange"]>;
 
 const FIX =
   "use the test server's client, or give your application its url before that makes its own, as in ACTA_URL. " +
@@ -29,11 +30,11 @@ export function install(): void {
   };
   // A step belongs in the ledger from which its job was claimed, so no other test server takes it.
   writers.stepOfTest = (http, database, step) => {
-    const ledger = ledgerAt(http.channel.url());
+    const ledger = ledgerAt(http.transport.url());
     return ledger && recordInTest(ledger, http, database, step);
   };
 
-  for (const prototype of [Transport.prototype, PrivateTransport.prototype] as Channel[]) {
+  for (const prototype of [HttpTransport.prototype, PrivateTransport.prototype] as Transport[]) {
     // eslint-disable-next-line @typescript-eslint/unbound-method -- it is bound below
     const { exchange } = prototype;
     prototype.exchange = function (...all) {
@@ -42,11 +43,11 @@ export function install(): void {
   }
 }
 
-function intercept(channel: Channel, send: Send, ...all: Arguments): ReturnType<Send> {
+function intercept(transport: Transport, send: Send, ...all: Arguments): ReturnType<Send> {
   // A request to a private server was checked before that could start.
-  if (channel instanceof Transport && channel.isPrivate) return send(...all);
-  if (running.some(({ transport }) => transport === channel)) return send(...all);
-  const url = channel.url();
+  if (transport instanceof HttpTransport && transport.isPrivate) return send(...all);
+  if (running.some(({ transport: own }) => own === transport)) return send(...all);
+  const url = transport.url();
   const ledger = ledgerAt(url);
   if (ledger) return withTestLedger(ledger, send, ...all);
   if (all[0].method === "GET" || !running.some((each) => forbids(each, url))) return send(...all);

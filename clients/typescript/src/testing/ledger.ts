@@ -8,7 +8,7 @@ import { ActaError, ApiError, LeaseLostError } from "../errors.js";
 import { get, Http } from "../http.js";
 import { withMember } from "../json.js";
 import { clearInterval, performance, setInterval } from "../timers.js";
-import { Transport } from "../transport.js";
+import { HttpTransport } from "../http-transport.js";
 import type { Wire } from "../wire.js";
 import { Commits, removeHeldRows } from "./commits.js";
 import { type Entry, Journal } from "./journal.js";
@@ -43,7 +43,7 @@ const TIMEOUT_MS = 130_000;
 const SILENT = { warn: () => undefined };
 
 export class TestLedger {
-  readonly transport: Transport;
+  readonly transport: HttpTransport;
   readonly http: Http;
   readonly journal: Journal;
   readonly commits = new Commits();
@@ -55,7 +55,7 @@ export class TestLedger {
   #poller: NodeJS.Timeout | undefined;
 
   constructor(readonly listed: Listed) {
-    this.transport = new Transport({ url: listed.url, token: "" }, SILENT);
+    this.transport = new HttpTransport({ url: listed.url, token: "" }, SILENT);
     this.http = new Http(this.transport, TIMEOUT_MS, SILENT);
     this.journal = new Journal(join(listed.folder, "transactions"));
   }
@@ -94,7 +94,7 @@ export class TestLedger {
     await this.#turn;
     this.journal.refresh();
     await removeHeldRows(this.journal.entries.splice(0));
-    this.transport.closeIdle();
+    this.transport.close();
     this.removeFolder();
   }
 

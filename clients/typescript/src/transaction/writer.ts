@@ -38,7 +38,7 @@ export const writers: {
 
 /** @internal */
 export function writerOf(http: Http, announcer: Announcer | undefined): Writer {
-  return writers.ofTest?.(http.channel.url()) ?? (announcer ? unrelayed(announcer) : USUAL);
+  return writers.ofTest?.(http.transport.url()) ?? (announcer ? unrelayed(announcer) : USUAL);
 }
 
 /** @internal */

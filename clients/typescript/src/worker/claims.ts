@@ -72,7 +72,7 @@ export class Claims<Fields> {
       const reply = await this.link.sendUntraced<Body>({ ...request, headers }, scope);
       reply.repeated ||= wasSent;
       this.unanswered.delete(claim);
-      return { ...reply, attempts: toAttempts(reply, claim.firstSentAtMs) };
+      return { ...reply, attempts: toAttempts(reply, claim.firstSentAtMs, this.link.http.transport.isPrivate) };
     } catch (error) {
       if (error instanceof ApiError && error.status < 500) this.unanswered.delete(claim);
       throw error;
@@ -80,12 +80,13 @@ export class Claims<Fields> {
   }
 }
 
-function toAttempts({ body, headers, repeated }: Reply<Claimed>, firstSentAtMs: number): Attempt[] {
+function toAttempts({ body, headers, repeated }: Reply<Claimed>, firstSentAtMs: number, isPrivate: boolean): Attempt[] {
   const receivedAtMs = performance.now();
-  // The longest time between an item's claim and the repeat that renewed its lease. `Date` is rounded down to a second.
+  // The longest time between an item's claim and the repeat that renewed its lease.
   const ageMs = (claimedAtMs: number) => {
     if (!repeated) return 0;
-    const byServer = Date.parse(headers.date?.[0] ?? "") + 1000 - claimedAtMs;
+    // A private server has this machine's clock. The header `Date` is rounded down to a second.
+    const byServer = (isPrivate ? Date.now() : Date.parse(headers.date ?? "") + 1000) - claimedAtMs;
     return Math.max(Math.min(receivedAtMs - firstSentAtMs, Number.isNaN(byServer) ? Infinity : byServer), 0);
   };
   return (body?.items ?? []).map((raw) => new Attempt(raw, receivedAtMs, ageMs, firstSentAtMs));

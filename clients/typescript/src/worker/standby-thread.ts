@@ -5,9 +5,11 @@ import { setTimeout as delay } from "node:timers/promises";
 import { parentPort, workerData } from "node:worker_threads";
 import { UnavailableError } from "../errors.js";
 import { Http } from "../http.js";
+import { HttpTransport } from "../http-transport.js";
+import { ChildTransport } from "../private-server/child-transport.js";
 import { messageOf } from "../thrown.js";
 import { performance } from "../timers.js";
-import { type Address, Transport } from "../transport.js";
+import type { Address } from "../transport.js";
 import { beat } from "./freezes.js";
 import { MAX_PER_REQUEST, MIN_TRY_MS } from "./leases.js";
 import { isRefusedBody, Link, NO_RETRY } from "./link.js";
@@ -37,9 +39,12 @@ parentPort?.on("message", (message: Change | CalledJob[] | Move | Exit) => {
 
 function moveTo(address: Address | undefined): void {
   current?.close();
+  current = address && Link.open(new Http(transportTo(address), Infinity, logger), queue, robot);
+}
+
+function transportTo(address: Address): HttpTransport {
   // The worker has given the same warnings about its settings.
-  const transport = address && new Transport(address, { warn: () => undefined });
-  current = transport && Link.open(new Http(transport, Infinity, logger), queue, robot);
+  return address.isPrivate ? new ChildTransport(address) : new HttpTransport(address, { warn: () => undefined });
 }
 
 function link(): Link {

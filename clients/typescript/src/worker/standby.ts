@@ -72,7 +72,7 @@ export class Standby {
     const thread = this.#startThread();
     this.#started = { thread, ticker: setInterval(() => this.#tick(), TICK_MS).unref() };
     if (!thread) return;
-    this.#unfollow = this.#http.channel.followAddress((address) => thread.postMessage({ address } satisfies Move));
+    this.#unfollow = this.#http.transport.followAddress((address) => thread.postMessage({ address } satisfies Move));
     thread.ref();
     await new Promise((resolve) => thread.once("message", resolve).once("exit", resolve));
     thread.unref();

@@ -9,7 +9,6 @@ import type { WithPayload } from "../items.js";
 import { type Hooks, hooksOf, type Middleware } from "../middleware.js";
 import { bareNamesHeader, checkFlag, checkInteger, checkLabel } from "../names.js";
 import { markPrograms } from "../private-server/mark.js";
-import { PrivateTransport } from "../private-server/transport.js";
 import { program } from "../program.js";
 import { type Declaration, declareSchedule, type ScheduleOptions } from "../schedules.js";
 import type { Fixed } from "../schema.js";
@@ -253,7 +252,7 @@ export class Worker {
     }
     if (signal?.aborted) return undefined;
 
-    if (this.#http.channel instanceof PrivateTransport) markPrograms();
+    if (this.#http.transport.isPrivate) markPrograms();
     const concurrency = this.#concurrency;
     const link = Link.open(this.#http, this.queue, this.#robot, { graceMs: this.#graceMs });
     const standby = new Standby(link, this.#lease);
@@ -270,7 +269,7 @@ export class Worker {
     link.worker.pool = pool;
     const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop(), this.#graceMs + STOP_MS) : undefined;
     const forgetAbort = signal && onAbort(signal, () => pool.stop());
-    const siblings = new Siblings(link, this.#http.channel.place());
+    const siblings = new Siblings(link, this.#http.transport.place());
     const forgetExit = guardExit({ queueWorkers, intake, standby, siblings });
     const ended = this.#runPool(pool, link, [siblings.join(), standby.start()]).finally(async () => {
       // The signal may be raised again, but must not end a program that only the worker's thread or probes keep alive.
@@ -359,7 +358,7 @@ export class Worker {
       handlers: this.#handlers.describe(),
       reportsMemory: isolation.maxMemory !== Infinity,
     };
-    return new Isolated(pool, isolation, load, this.#concurrency, this.#http.logger, this.#http.channel);
+    return new Isolated(pool, isolation, load, this.#concurrency, this.#http.logger, this.#http.transport);
   }
 }
 

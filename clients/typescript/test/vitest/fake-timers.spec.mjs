@@ -1,5 +1,8 @@
 // kit.test.mjs runs this file.
 
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 
 afterEach(() => vi.useRealTimers());
@@ -24,4 +27,14 @@ test.each(["before", "after"])("timers are faked %s the import", { timeout: 60_0
   expect(send).not.toHaveBeenCalled();
   await skip("1d", worker);
   expect(await result).toBe(0);
+});
+
+test("a private server is reached under fake timers", { timeout: 60_000 }, async () => {
+  const folder = mkdtempSync(join(tmpdir(), "acta-vitest-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const { Client } = await import("acta-client");
+  vi.useFakeTimers({ now: 0 });
+  const client = new Client({ url: `sqlite:${join(folder, "acta.db")}` });
+  const added = await client.queue("plain/trials").enqueue(7);
+  expect((await client.job(added)).payload).toBe(7);
 });

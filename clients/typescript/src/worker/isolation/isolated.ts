@@ -4,7 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Logger } from "../../logger.js";
 import { PrivateTransport } from "../../private-server/transport.js";
 import { messageOf } from "../../thrown.js";
-import type { Channel } from "../../transport.js";
+import type { Transport } from "../../transport.js";
 import type { Call } from "../call.js";
 import { RELEASE } from "../outcome.js";
 import type { Pool, Runner } from "../pool.js";
@@ -28,7 +28,7 @@ export class Isolated implements Runner {
     private readonly load: Load,
     private readonly concurrency: number,
     private readonly logger: Logger,
-    private readonly channel: Channel,
+    private readonly transport: Transport,
   ) {}
 
   open(): void {
@@ -71,7 +71,7 @@ export class Isolated implements Runner {
   }
 
   async #loadChild(): Promise<Child> {
-    const child = new Child(this.isolation, this.channel instanceof PrivateTransport ? this.channel : undefined);
+    const child = new Child(this.isolation, this.transport instanceof PrivateTransport ? this.transport : undefined);
     this.#children.add(child);
     void child.exited.then((cause) => this.#forget(child, cause));
     await child.load(this.load);

@@ -1,0 +1,161 @@
+// One connection to a private server, which carries all calls of a thread at once. It connects when a call needs it.
+
+import type { Socket } from "node:net";
+import { onAbort, type Signal } from "../bounds.js";
+import { ActaError, UnavailableError } from "../errors.js";
+import { clearInterval, nextTick, setInterval } from "../timers.js";
+import { type Address, type Exchange, type NoResponse, PRIVATE_HOST, type RawResponse, tryMsOf } from "../transport.js";
+import { connect, NO_UPGRADE } from "./connection.js";
+import { outsideCalls } from "./context.js";
+import { callFrame, cancelFrame } from "./frames.js";
+
+/** What only the thread that has started the child knows. */
+export interface Owner {
+  /** Names the binary, and says how to get the right one. */
+  tooOld?: string | undefined;
+}
+
+interface Call {
+  number: number;
+  exchange: Exchange;
+  /** Whether its frame has been given to the socket. */
+  isSent: boolean;
+  /** On the channel's own clock. */
+  deadlineMs: number;
+  resolve(result: RawResponse | NoResponse): void;
+  forgetAbort(): void;
+}
+
+const TICK_MS = 250;
+// The frames of one tick are joined up to this length. All of them might not fit into one string.
+const MAX_WRITE_CHARACTERS = 1024 * 1024;
+
+export class Channel {
+  readonly #address: Address;
+  readonly #owner: Owner;
+  /** The calls that wait for an answer. Only they keep the process alive. */
+  readonly #calls = new Map<number, Call>();
+  #unsent: Call[] = [];
+  #lastNumber = 0;
+  #socket: Socket | undefined;
+  #isOpen = false;
+  #closesWhenIdle = false;
+  /** One timer serves all calls. */
+  #ticker: NodeJS.Timeout | undefined;
+  /** It counts ticks, and so stands still while this thread is blocked, frozen or asleep, and could read no answer. */
+  #nowMs = 0;
+
+  constructor(address: Address, owner: Owner) {
+    this.#address = address;
+    this.#owner = owner;
+  }
+
+  /** Rejects only with the signal's reason. */
+  call(exchange: Exchange, signal: Signal): Promise<RawResponse | NoResponse> {
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted();
+      const socket = (this.#socket ??= this.#connect());
+      this.#ticker ??= outsideCalls(() => setInterval(() => this.#tick(), TICK_MS).unref());
+      this.#closesWhenIdle = false;
+      const call: Call = {
+        number: ++this.#lastNumber,
+        exchange,
+        isSent: false,
+        // The next tick may come at once.
+        deadlineMs: this.#nowMs + TICK_MS + (exchange.heldMs ?? 0) + tryMsOf(exchange),
+        resolve,
+        forgetAbort: onAbort(signal, () => {
+          this.#cancel(call);
+          reject(signal.reason as Error);
+        }),
+      };
+      if (this.#calls.set(call.number, call).size === 1) socket.ref();
+      if (this.#unsent.push(call) === 1) nextTick(this.#flush);
+    });
+  }
+
+  /** Disconnects once no call waits, unless another begins before that. */
+  close(): void {
+    this.#closesWhenIdle = true;
+    if (this.#calls.size === 0) this.#disconnect();
+  }
+
+  #connect(): Socket {
+    return outsideCalls(() =>
+      connect(this.#address, {
+        onOpen: () => {
+          this.#isOpen = true;
+          this.#flush();
+        },
+        onBytes: () => undefined,
+        onAnswer: (number, response) => {
+          // An answer may cross its cancel.
+          const call = this.#calls.get(number);
+          if (!call) return;
+          this.#remove(call);
+          call.resolve(response);
+        },
+        onLost: (cause) => this.#failAll(cause),
+      }),
+    );
+  }
+
+  /** No call is written before the server has accepted the channel, so a failure until then leaves no doubt. */
+  readonly #flush = (): void => {
+    if (!this.#isOpen) return;
+    let frames = "";
+    for (const call of this.#unsent) {
+      if (!this.#calls.has(call.number)) continue;
+      call.isSent = true;
+      frames += callFrame(call.number, call.exchange);
+      if (frames.length < MAX_WRITE_CHARACTERS) continue;
+      this.#socket?.write(frames);
+      frames = "";
+    }
+    this.#unsent = [];
+    if (frames) this.#socket?.write(frames);
+  };
+
+  /** The frame is written at once, because an exiting process has no next tick in which to end its long polls. */
+  #cancel(call: Call): void {
+    if (call.isSent) this.#socket?.write(cancelFrame(call.number));
+    this.#remove(call);
+  }
+
+  #remove(call: Call): void {
+    call.forgetAbort();
+    this.#calls.delete(call.number);
+    if (this.#calls.size > 0) return;
+    if (this.#closesWhenIdle) this.#disconnect();
+    else this.#socket?.unref();
+  }
+
+  #fail(call: Call, cause: string): void {
+    this.#cancel(call);
+    const error =
+      cause === NO_UPGRADE
+        ? new ActaError(this.#owner.tooOld ?? `${PRIVATE_HOST} is of an earlier release than this client`)
+        : new UnavailableError(`no response from ${PRIVATE_HOST} (${cause})`);
+    call.resolve({ error, why: call.isSent ? "unknown" : "unsent" });
+  }
+
+  #failAll(cause: string): void {
+    this.#disconnect();
+    for (const call of this.#calls.values()) this.#fail(call, cause);
+  }
+
+  #disconnect(): void {
+    this.#socket?.destroy();
+    this.#socket = undefined;
+    this.#isOpen = false;
+    this.#unsent = [];
+  }
+
+  #tick(): void {
+    this.#nowMs += TICK_MS;
+    for (const call of this.#calls.values()) if (call.deadlineMs <= this.#nowMs) this.#fail(call, "timed out");
+    if (this.#calls.size > 0) return;
+    clearInterval(this.#ticker);
+    this.#ticker = undefined;
+  }
+}
