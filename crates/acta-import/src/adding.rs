@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use crate::matching::{Comparison, Fate, SheetRow};
 use crate::records::SourceFile;
+use crate::records::rivals::Revision;
 use crate::remote::perform;
 use crate::{Conflict, Exported, Import, ImportOps, ImportTable, Importer};
 
@@ -48,8 +49,14 @@ impl ImportRequest {
     /// Records the request as the [`Import`] of a file with this name and hexadecimal SHA-256. Jobs without a name get
     /// the one that the queue's workers run, if they run only one.
     pub fn imported_from(self, name: &str, sha256: &str) -> Self {
-        let file =
-            SourceFile { name: name.into(), sha256: sha256.into(), rows: Vec::new(), table: None, repeats: None };
+        let file = SourceFile {
+            name: name.into(),
+            sha256: sha256.into(),
+            rows: Vec::new(),
+            table: None,
+            assumes_no_key: None,
+            repeats: None,
+        };
         Self { file: Some(file), ..self }
     }
 
@@ -98,10 +105,16 @@ impl ImportRequest {
         self.file.is_none() && self.origins.is_none()
     }
 
-    pub(crate) fn into_plain(self) -> AddRequest {
-        let request = AddRequest::new(self.jobs).shared(self.is_shared);
-        match self.key_and_digest {
-            Some((key, digest)) => request.idempotent(&key, &digest),
+    fn into_plain(mut self) -> AddRequest {
+        let jobs = std::mem::take(&mut self.jobs);
+        self.plain_with(jobs)
+    }
+
+    /// The library's request to add these jobs in its name.
+    pub(crate) fn plain_with(&self, jobs: Vec<JobSpec>) -> AddRequest {
+        let request = AddRequest::new(jobs).shared(self.is_shared);
+        match &self.key_and_digest {
+            Some((key, digest)) => request.idempotent(key, digest),
             None => request,
         }
     }
@@ -193,6 +206,41 @@ impl Importer {
         Ok(())
     }
 
+    /// Adds or replaces jobs, and compares the rows that are left out with their jobs.
+    pub(crate) async fn add_file(&self, import: &Import, request: &ImportRequest) -> Result<(AddOutcome, Comparison)> {
+        let revision = self.revision().await?;
+        let fates = self.fates(request).await?;
+        let (added, mut comparison) = self.new_rows(request, &fates).await?;
+        self.check_later_imports(request, &added, &revision).await?;
+        self.keep_prints(import, request, &added).await?;
+        self.adopt_withdrawn(&mut comparison).await?;
+        Ok((self.carry_out(request, &fates, (revision, &mut comparison)).await?, comparison))
+    }
+
+    /// Corrects failed jobs and then adds the new ones, so that corrected jobs come first in their lanes.
+    async fn carry_out(
+        &self,
+        request: &ImportRequest,
+        fates: &[Fate],
+        basis: (Revision, &mut Comparison),
+    ) -> Result<AddOutcome> {
+        if request.origins.is_none() && fates.iter().all(Fate::is_new) {
+            return self.add_rows(request, fates, basis).await.map(Into::into);
+        }
+        let (mut items, mut warnings) = self.replace_failed(request, fates).await?;
+        let indexes: Vec<_> = (0..fates.len()).filter(|index| fates[*index].is_new()).collect();
+        if !indexes.is_empty() {
+            let added = self.add_rows(request, fates, basis).await.map_err(|error| match error {
+                Error::At { index, source } => source.at(indexes[index]),
+                error => error,
+            })?;
+            items.extend(indexes.into_iter().zip(added.items));
+            warnings.extend(added.warnings);
+        }
+        items.sort_by_key(|(index, _)| *index);
+        Ok(AddOutcome::new(items.into_iter().map(|(_, item)| item).collect(), warnings))
+    }
+
     /// Whether the ledger still knows the request by its idempotency key.
     pub(crate) async fn has_accepted(&self, request: &ImportRequest) -> Result<bool> {
         let Some((key, digest)) = &request.key_and_digest else { return Ok(false) };
@@ -201,27 +249,6 @@ impl Importer {
 }
 
 impl ImportOps<'_> {
-    /// Adds or replaces jobs, and compares the rows that are left out with their jobs.
-    pub(crate) async fn add_file(
-        &self,
-        queue: &Importer,
-        import: &Import,
-        request: ImportRequest,
-    ) -> Result<(AddOutcome, Comparison)> {
-        let fates = queue.fates(&request).await?;
-        let (added, mut comparison) = queue.new_rows(&request, &fates).await?;
-        queue.keep_prints(import, &request, &added).await?;
-        self.check_no_rival(import, &request, &added).await?;
-        queue.adopt_withdrawn(&mut comparison).await?;
-        let are_all_new = request.origins.is_none() && fates.iter().all(|fate| matches!(fate, Fate::New));
-        let outcome = if are_all_new {
-            queue.add_new(request.into_plain()).await?.into()
-        } else {
-            queue.carry_out(request, fates).await?
-        };
-        Ok((outcome, comparison))
-    }
-
     /// The queue, if the caller may add these jobs to it.
     pub(crate) async fn admit(&self, namespace: &Namespace, request: &ImportRequest) -> Result<Importer> {
         let queue = self.queue(if request.origins.is_some() { Right::Operate } else { Right::Add }, namespace)?;
@@ -244,8 +271,9 @@ impl ImportOps<'_> {
         let mut outcome = if let Some(file) = &request.file {
             Box::pin(self.import_file(&queue, queue.new_import(file)?, request)).await?
         } else {
+            let revision = queue.revision().await?;
             let fates = Box::pin(queue.fates(&request)).await?;
-            Box::pin(queue.carry_out(request, fates)).await?
+            Box::pin(queue.carry_out(&request, &fates, (revision, &mut Comparison::default()))).await?
         };
         outcome.warnings.extend(plain_text);
         Ok(outcome)

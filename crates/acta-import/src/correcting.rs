@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use acta::Ledger;
-use acta::ops::{BATCH, JobView};
-use acta_core::interface::{Amendment, Operated};
+use acta::ops::JobView;
+use acta_core::interface::{Amendment, Life, LifeParts, Operated};
 use acta_core::value::envelope::is_encrypted;
 use acta_core::{Error, Identity, JobId, Json, Result, Timestamp};
 use acta_store::health::Recurring;
 
-use crate::matching::{KeyedJob, MovedKey};
+use crate::matching::{KeyedJob, MovedKey, ROWS_PER_READ};
 use crate::records::table::Tables;
 use crate::{Import, Importer};
 
@@ -64,26 +64,32 @@ impl Importer {
         Ok(result)
     }
 
-    /// The payload that a job had at a time.
-    pub(crate) async fn payload_at(&self, job: &JobView, at: Timestamp) -> Result<Json> {
-        let history = self.ledger.jobs().history_entries(job.id()).await?;
-        let before = history.into_iter().filter(|step| step.entry.at >= at).find_map(|step| step.previous_payload);
-        Ok(before.unwrap_or_else(|| job.payload().clone()))
+    /// The payload that each of these jobs had at a time.
+    pub(crate) async fn payloads_at(&self, jobs: &[(&JobView, Timestamp)]) -> Result<Vec<Json>> {
+        let ids = jobs.iter().map(|(job, _)| job.id().clone()).collect();
+        let lives = self.ledger.store().lives(ids, LifeParts::History).await?;
+        let payload_at = |(&(job, at), life): (&(&JobView, Timestamp), Option<Life>)| {
+            let mut later = life.into_iter().flat_map(|life| life.history).filter(|(entry, _)| entry.at >= at);
+            later.find_map(|(entry, _)| entry.previous_payload()).unwrap_or_else(|| job.payload().clone())
+        };
+        Ok(jobs.iter().zip(lives).map(payload_at).collect())
     }
 
     /// Takes back what an import has corrected in those of these jobs that are waiting. Returns how many they are.
     pub(crate) async fn revert(&self, import: &Import, ids: &[JobId]) -> Result<usize> {
         let mut count = 0;
-        for some in ids.chunks(BATCH).filter(|_| import.replaced > 0) {
+        // From the end, because the head of a lane would hand the next job to a robot.
+        for some in ids.rchunks(ROWS_PER_READ).filter(|_| import.replaced > 0) {
             let jobs = self.ledger.jobs().by_ids(&Vec::from_iter(some), true).await?;
             let tables = Tables::of(&self.ledger, jobs.values().map(|job| &job.job.identity)).await?;
-            // From the end, because the head of a lane would hand the next job to a robot.
-            for job in some.iter().rev().filter_map(|id| jobs.get(id)).filter(|job| !job.state().is_final()) {
-                let payload = self.payload_at(job, import.sent_at).await?;
+            let waiting = some.iter().rev().filter_map(|id| jobs.get(id)).filter(|job| !job.state().is_final());
+            let waiting: Vec<_> = waiting.map(|job| (job, import.sent_at)).collect();
+            let revert = |((job, _), payload): (&(&JobView, _), Json)| {
                 let key = tables.key_after(&job.job.identity, &payload).unwrap_or_default();
-                let revert = Amendment::Revert { payload, key };
-                count += usize::from(self.ledger.jobs().amend_one(&self.namespace, job.id(), revert).await?.is_ok());
-            }
+                (job.id().clone(), Amendment::Revert { payload, key })
+            };
+            let amendments = waiting.iter().zip(self.payloads_at(&waiting).await?).map(revert).collect();
+            count += self.ledger.jobs().amend(&self.namespace, amendments).await?.iter().flatten().count();
         }
         Ok(count)
     }

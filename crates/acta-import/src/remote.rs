@@ -8,7 +8,7 @@ use acta::ops::BulkOutcome;
 use acta_core::interface::Restart;
 use acta_core::model::JobSpec;
 use acta_core::wire::{Wire, malformed};
-use acta_core::{Error, Name, Namespace, Result, wire_by_serde, wire_enums, wire_structs};
+use acta_core::{Name, Namespace, Result, wire_by_serde, wire_enums, wire_structs};
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -120,7 +120,7 @@ wire_by_serde!(Conflict, Import, ImportMapping, ImportTable, OpenConflicts, Repe
 
 wire_structs! {
     Exported { id, finished_at }
-    SourceFile { name, sha256, rows, table, repeats }
+    SourceFile { name, sha256, rows, table, assumes_no_key, repeats }
     SheetRow { line, cells, dropped, has_exact_key }
     Cell { member, text, read, fault }
     Change { index, key, member, before, after, kept }
@@ -172,15 +172,8 @@ impl Performer<'_> {
             return Box::pin(self.ops().repeats(&queue, request)).await;
         }
         let ImportRequest { jobs, origins, file, .. } = request.clone();
-        or_nothing(self.send(Call::Repeats { queue, jobs, origins, file }).await)
+        self.send(Call::Repeats { queue, jobs, origins, file }).await
     }
-}
-
-/// A server of release 0.5 does not know the call, and has recorded nothing for it.
-pub(crate) fn or_nothing<T: Default>(answer: Result<T>) -> Result<T> {
-    answer.or_else(
-        |error| if matches!(error, Error::Invalid { what: "message", .. }) { Ok(T::default()) } else { Err(error) },
-    )
 }
 
 /// Whether a message is one for [`answer`]. An `Add` is, if it comes from a file or replaces failed jobs.

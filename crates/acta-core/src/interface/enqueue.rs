@@ -1,6 +1,6 @@
 //! Adding jobs.
 
-use super::Record;
+use super::Swap;
 use crate::model::JobSpec;
 use crate::value::{JobId, Namespace, State};
 
@@ -15,8 +15,8 @@ pub struct JobBatch {
     /// Other callers wait for this batch. If a transaction has locked the key, lane or name of one job, the store soon
     /// gives up with the code `locked`, so that each job can be added alone.
     pub is_shared: bool,
-    /// Nothing is added unless the ledger still holds this record.
-    pub only_if: Option<Box<Record>>,
+    /// Nothing is added unless this swap succeeds. No other call comes between the two.
+    pub only_if: Option<Box<Swap>>,
 }
 
 impl JobBatch {
@@ -31,8 +31,8 @@ impl JobBatch {
     }
 
     /// Sets `only_if`.
-    pub fn only_if(self, record: Record) -> Self {
-        Self { only_if: Some(Box::new(record)), ..self }
+    pub fn only_if(self, swap: Option<Swap>) -> Self {
+        Self { only_if: swap.map(Box::new), ..self }
     }
 }
 

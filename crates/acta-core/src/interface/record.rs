@@ -160,14 +160,32 @@ impl Record {
         Self { expires_at, ..self }
     }
 
-    /// Whether one of the `current` records of its kind has its key and its value.
-    pub fn is_among(&self, current: &[Self]) -> bool {
-        current.iter().any(|other| other.key == self.key && other.value == self.value)
-    }
-
     /// Deserializes the document.
     pub fn decode<T: serde::de::DeserializeOwned>(&self) -> Result<T> {
         serde_json::from_str(self.value.as_str())
             .map_err(|error| Error::Unreadable { place: format!("{} {}", self.kind, self.key), why: error.to_string() })
+    }
+}
+
+/// A record to write if it is unchanged since it was read.
+#[derive(Clone, Debug)]
+pub struct Swap {
+    /// The value that was read, or `None` if there was no record.
+    pub expected: Option<Json>,
+    /// What replaces it.
+    pub record: Record,
+}
+
+impl Swap {
+    const OVERTAKEN: &str = "overtaken";
+
+    /// Refuses the call that depends on a swap, unless that was made.
+    pub fn require(was_made: bool) -> Result<()> {
+        if was_made { Ok(()) } else { Err(Error::coded_conflict(Self::OVERTAKEN, "another call has come first")) }
+    }
+
+    /// Whether [`Swap::require`] has refused a call.
+    pub fn has_refused(error: &Error) -> bool {
+        error.code() == Some(Self::OVERTAKEN)
     }
 }

@@ -5,7 +5,7 @@
 //! *timed* delivery keys hold the digest of its content, and are written in order. A request without jobs has
 //! no delivery keys, so it always leaves a record. Clients send one to withdraw a try that may still arrive.
 
-use crate::interface::{Delivered, JobBatch, Record, RecordKind, Store};
+use crate::interface::{Delivered, Record, RecordKind, Store};
 use crate::model::{JobSpec, KeyRecord, request_key};
 use crate::value::error::if_found;
 use crate::value::{Error, Json, Label, Namespace, Result, Timestamp, digest, sha256};
@@ -102,19 +102,20 @@ fn reused_key() -> Error {
     Error::conflict("this Idempotency-Key was used for a different request; use a new key")
 }
 
-/// Saves the record and then adds the jobs, for a store that cannot do both in one commit.
-pub(crate) async fn record_then_add(
+/// Saves the record and then adds the jobs by `deliver`, for a store that cannot do both in one commit.
+pub(crate) async fn record_then_add<F: Future<Output = Result<Vec<Delivered>>>>(
     store: &(impl Store + ?Sized),
-    batch: JobBatch,
+    (queue, jobs): (&Namespace, Vec<JobSpec>),
     key: RequestKey,
+    deliver: impl FnOnce(Vec<(Label, JobSpec)>) -> F,
 ) -> Result<Vec<Delivered>> {
     // The ledger may have been copied from a store that writes timed keys.
-    if let Some(earlier) = key.first_timed(store, &batch.namespace).await? {
+    if let Some(earlier) = key.first_timed(store, queue).await? {
         key.check_timed(&earlier)?;
-        return store.add_once(batch.namespace, key.timed_keys().zip(batch.jobs).collect()).await;
+        return deliver(key.timed_keys().zip(jobs).collect()).await;
     }
     let is_first = key.take(store).await?.is_none();
-    let delivered = store.add_once(batch.namespace, key.deliveries(batch.jobs)).await;
+    let delivered = deliver(key.deliveries(jobs)).await;
     if delivered.as_ref().is_err_and(|error| error.is_invalid() || (is_first && !error.is_outcome_unknown())) {
         // Nothing was added, so a corrected request may use the key. If this fails too, the first error says why.
         let _ = store.swap_record(Some(key.record.value.clone()), key.record.expiring(Timestamp::MIN)).await;

@@ -63,6 +63,25 @@ async fn read<S: Shared, T: Send + 'static>(
     shared.run(Access::Look, query).await
 }
 
+/// Call it before the add. A crash between the two then leaves only the record, and never jobs that it does not tell of.
+fn require_swap<K: SnapshotBackend>(store: &mut SnapshotStore<K>, swap: Option<Box<Swap>>) -> Result<()> {
+    swap.map_or(Ok(()), |swap| Swap::require(store.swap_record(swap.expected.as_ref(), swap.record)?))
+}
+
+async fn deliver<S: Shared>(
+    shared: &S,
+    namespace: Namespace,
+    jobs: Vec<(Label, JobSpec)>,
+    only_if: Option<Box<Swap>>,
+) -> Result<Vec<Delivered>> {
+    let has_links = jobs.iter().any(|(_, job)| !job.attributes.after.is_empty());
+    change(shared, move |store| {
+        require_swap(store, only_if)?;
+        store.on_linked(&namespace, (true, has_links), |rules| rules.add_once(&jobs))
+    })
+    .await
+}
+
 #[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
 #[async_trait]
 impl<S: Shared> Store for S {
@@ -123,8 +142,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
-        let has_links = jobs.iter().any(|(_, job)| !job.attributes.after.is_empty());
-        change(self, move |store| store.on_linked(&namespace, (true, has_links), |rules| rules.add_once(&jobs))).await
+        deliver(self, namespace, jobs, None).await
     }
 
     async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
@@ -262,20 +280,18 @@ impl<S: Shared> Store for S {
         read(self, SnapshotStore::notified_queues).await
     }
 
-    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
+    async fn add(&self, mut batch: JobBatch) -> Result<Vec<Enqueued>> {
         change(self, move |store| {
-            if let Some(record) = &batch.only_if
-                && !record.is_among(&store.records(&record.kind, Some(&record.key))?)
-            {
-                return Ok(Vec::new());
-            }
+            require_swap(store, batch.only_if.take())?;
             store.add(&batch)
         })
         .await
     }
 
     async fn add_request(&self, batch: JobBatch, key: RequestKey) -> Result<Vec<Delivered>> {
-        request::record_then_add(self, batch, key).await
+        let JobBatch { namespace, jobs, only_if, .. } = batch;
+        let add = |jobs| deliver(self, namespace.clone(), jobs, only_if);
+        request::record_then_add(self, (&namespace, jobs), key, add).await
     }
 
     async fn exchange(

@@ -85,10 +85,9 @@ impl Importer {
         let corrected_at = |job: &JobView| corrections.as_ref()?.get(job.id()).copied().filter(|_| is_undone(job));
         let failures = by_id.values().filter(|job| obstacle(job).is_none() || corrected_at(job).is_some());
         let failures = self.ledger.jobs().by_ids(&failures.map(JobView::id).collect::<Vec<_>>(), true).await?;
-        let mut undone = HashMap::new();
-        for (job, at) in failures.values().filter_map(|job| Some((job, corrected_at(job)?))) {
-            undone.insert(job.id().clone(), self.payload_at(job, at).await?);
-        }
+        let corrected: Vec<_> = failures.values().filter_map(|job| Some((job, corrected_at(job)?))).collect();
+        let undone =
+            corrected.iter().map(|(job, _)| job.id().clone()).zip(self.payloads_at(&corrected).await?).collect();
         // A spreadsheet may have respelt a row's key.
         let keys = failures.values().filter_map(|job| job.job.identity.key.as_ref());
         let unread: Vec<_> = keys.filter(|key| !by_key.contains_key(*key)).cloned().collect();

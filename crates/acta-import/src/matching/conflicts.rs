@@ -144,6 +144,17 @@ pub(crate) struct Comparison {
     withdrawn: Vec<(JobId, Conflict)>,
 }
 
+impl Comparison {
+    /// Adds what a later comparison has found about further rows.
+    pub(crate) fn extend(&mut self, later: Self) {
+        let is_further = |index: usize| !self.compared.contains(&index);
+        self.conflicts.extend(later.conflicts.into_iter().filter(|conflict| is_further(conflict.index)));
+        self.ties.extend(later.ties.into_iter().filter(|tie| is_further(tie.index)));
+        self.withdrawn.extend(later.withdrawn.into_iter().filter(|(_, conflict)| is_further(conflict.index)));
+        self.compared.extend(later.compared);
+    }
+}
+
 impl Importer {
     /// Compares the rows of a file that will be left out with the jobs that have their keys.
     pub(crate) async fn compare(&self, request: &ImportRequest, fates: &[Fate]) -> Result<Comparison> {

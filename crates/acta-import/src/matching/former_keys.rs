@@ -176,9 +176,11 @@ impl Importer {
     async fn other_key_columns(&self, table: Option<&ImportTable>) -> Result<BTreeMap<Vec<String>, bool>> {
         let Some(table) = table.filter(|table| !table.key_columns.is_empty()) else { return Ok(BTreeMap::new()) };
         let mut others: BTreeMap<_, _> = table.key_columns.iter().map(|column| (vec![column.clone()], false)).collect();
-        let imports = self.latest_imports().await?.into_iter().filter(|import| import.added > 0);
-        for earlier in imports.filter_map(|import| import.table).filter(|earlier| !earlier.key_columns.is_empty()) {
-            others.extend(renamings(&earlier.key_columns, table).into_iter().map(|columns| (columns, true)));
+        for import in self.latest_imports().await? {
+            let earlier = import.table.as_ref().map_or(&[][..], |earlier| &earlier.key_columns);
+            if !earlier.is_empty() && earlier != table.key_columns && self.has_added(&import).await? {
+                others.extend(renamings(earlier, table).into_iter().map(|columns| (columns, true)));
+            }
         }
         others.remove(&table.key_columns);
         Ok(others)
@@ -270,7 +272,7 @@ impl Importer {
     }
 
     /// A payload decrypted, if this handle has its key.
-    pub(super) fn readable(&self, payload: &Json) -> Json {
+    pub(crate) fn readable(&self, payload: &Json) -> Json {
         self.ledger.encryption().decrypt(payload).unwrap_or_else(|_| payload.clone())
     }
 }

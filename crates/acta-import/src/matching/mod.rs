@@ -15,12 +15,12 @@ use acta::internal::Schema;
 use acta::internal::text::CountExt;
 use acta::ops::{Added, BATCH, JobView, RestartPlan};
 use acta_core::interface::{Amendment, Restart};
-use acta_core::model::MAX_BYTES_PER_CALL;
+use acta_core::model::{JobSpec, MAX_BYTES_PER_CALL};
 use acta_core::{Error, Identity, JobId, Label, Result, State, Timestamp};
 
 use crate::correcting::needs_free_key;
 use crate::spelling::is_respelling;
-use crate::{AddOutcome, ImportRequest, Importer};
+use crate::{ImportRequest, Importer};
 use candidates::{Candidates, Row, dedup_key};
 use changes::Correction;
 pub use changes::{Cell, Change, SheetRow};
@@ -34,7 +34,7 @@ pub(crate) use saved_steps::CHOOSE_STEPS;
 /// The most rows in one request.
 const MAX_ROWS: usize = 50_000;
 /// The rows whose jobs are in memory at a time, with their payloads.
-const ROWS_PER_READ: usize = 100;
+pub(crate) const ROWS_PER_READ: usize = 100;
 
 /// The job that a row of a report was exported from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,8 +55,14 @@ impl Exported {
 /// What an import does with a row.
 pub(crate) enum Fate {
     New,
-    Replaces(Target),
+    Replaces(Box<Target>),
     Skipped(Added),
+}
+
+impl Fate {
+    pub(crate) fn is_new(&self) -> bool {
+        matches!(self, Self::New)
+    }
 }
 
 pub(crate) struct Target {
@@ -66,13 +72,13 @@ pub(crate) struct Target {
     /// The job's key, if the row has one.
     key: Option<Label>,
     /// The job as it is stored.
-    stored: Box<Identity>,
+    stored: Identity,
     is_cancelled: bool,
     /// The job's new key, if the row corrects the columns that give it.
     new_key: Option<Label>,
     pub(crate) correction: Correction,
     /// What becomes of the saved steps, if they have used a payload that changes.
-    steps: Option<Box<(Restart, RestartPlan)>>,
+    steps: Option<(Restart, RestartPlan)>,
 }
 
 fn skipped(id: &JobId, state: Option<State>, why: impl Into<String>) -> Added {
@@ -117,7 +123,7 @@ pub(crate) fn warnings(fates: &[Fate]) -> Vec<String> {
     });
     let others = counts.into_iter().map(|(warning, count)| format!("{warning} in {}", count.of("item")));
     let plans =
-        fates.iter().filter_map(|fate| if let Fate::Replaces(target) = fate { target.steps.as_deref() } else { None });
+        fates.iter().filter_map(|fate| if let Fate::Replaces(target) = fate { target.steps.as_ref() } else { None });
     RestartPlan::describe_repeats(plans.map(|(_, plan)| plan))
         .into_iter()
         .chain(kept)
@@ -192,8 +198,8 @@ impl Candidates {
             Err(error) => return skip(state, &error.to_string()),
         };
         let (fence, failed_at) = (job_state.fence, job_state.finished_at);
-        let (stored, is_cancelled) = (Box::new(job.job.identity.clone()), job.state() == State::Cancelled);
-        Fate::Replaces(Target {
+        let (stored, is_cancelled) = (job.job.identity.clone(), job.state() == State::Cancelled);
+        Fate::Replaces(Box::new(Target {
             id: id.clone(),
             fence,
             failed_at,
@@ -203,7 +209,7 @@ impl Candidates {
             new_key,
             correction,
             steps: None,
-        })
+        }))
     }
 
     fn fate_by_key(&self, row: Row<'_>) -> Fate {
@@ -241,6 +247,26 @@ fn rows_of(ImportRequest { jobs, origins, file, .. }: &ImportRequest) -> impl It
         sheet: file.as_ref().and_then(|file| file.rows.get(index)),
         notation: Notation::default(),
     })
+}
+
+/// The jobs of the rows that are new. Where one depends on the `ref` of another row, it gets the id of that row's job.
+pub(crate) fn new_jobs(request: &ImportRequest, fates: &[Fate]) -> Vec<JobSpec> {
+    let mut jobs = Vec::with_capacity(fates.iter().filter(|fate| fate.is_new()).count());
+    let mut existing = HashMap::<&str, &JobId>::new();
+    for (job, fate) in request.jobs.iter().zip(fates) {
+        let id = match fate {
+            Fate::Replaces(target) => &target.id,
+            Fate::Skipped(item) => &item.id,
+            Fate::New => {
+                for name in &mut jobs.push_mut(job.clone()).attributes.after {
+                    *name = existing.get(name.as_str()).copied().unwrap_or(name).clone();
+                }
+                continue;
+            }
+        };
+        existing.extend(job.attributes.reference.as_ref().map(|name| (name.as_str(), id)));
+    }
+    jobs
 }
 
 impl Importer {
@@ -281,8 +307,8 @@ impl Importer {
         for (fate, row) in fates.iter_mut().zip(rows) {
             let mut repeated = |key: &Option<Label>| key.clone().filter(|key| !keys.insert(key.clone()));
             match fate {
-                Fate::Replaces(Target { id, key, .. }) if repeated(key).is_some() || !ids.insert(id.to_string()) => {
-                    *fate = Fate::Skipped(skipped(id, None, "an earlier row has its key or id"));
+                Fate::Replaces(target) if repeated(&target.key).is_some() || !ids.insert(target.id.clone()) => {
+                    *fate = Fate::Skipped(skipped(&target.id, None, "an earlier row has its key or id"));
                 }
                 Fate::New => {
                     if let Some(key) = repeated(&row.job.key) {
@@ -300,76 +326,58 @@ impl Importer {
     /// Skips the rows that would give their jobs the keys of others.
     async fn skip_taken_keys(&self, fates: &mut [Fate]) -> Result<()> {
         let moves = fates.iter().filter_map(|fate| match fate {
-            Fate::Replaces(Target { id, new_key: Some(key), stored, correction, .. }) if needs_free_key(stored) => {
-                Some(KeyedJob { id, key, payload: &correction.payload })
+            Fate::Replaces(target) if needs_free_key(&target.stored) => {
+                Some(KeyedJob { id: &target.id, key: target.new_key.as_ref()?, payload: &target.correction.payload })
             }
             _ => None,
         });
         let mut refusals = self.taken_keys(&moves.collect::<Vec<_>>()).await?;
         for fate in fates {
-            if let Fate::Replaces(Target { id, .. }) = fate
-                && let Some(why) = refusals.remove(id)
+            if let Fate::Replaces(target) = fate
+                && let Some(why) = refusals.remove(&target.id)
             {
-                *fate = Fate::Skipped(skipped(id, Some(State::Failed), why));
+                *fate = Fate::Skipped(skipped(&target.id, Some(State::Failed), why));
             }
         }
         Ok(())
     }
 
-    /// Corrects failed jobs and then adds the new ones, so that corrected jobs come first in their lanes.
-    pub(crate) async fn carry_out(&self, request: ImportRequest, fates: Vec<Fate>) -> Result<AddOutcome> {
+    /// Corrects the failed jobs. Returns the result of each row that is not new with its index, and warnings.
+    pub(crate) async fn replace_failed(
+        &self,
+        request: &ImportRequest,
+        fates: &[Fate],
+    ) -> Result<(Vec<(usize, Added)>, Vec<String>)> {
         self.ledger.check_dependencies(&request.jobs).await?;
         let first_sent = match &request.key_and_digest {
             Some((key, digest)) => self.request_key(key, digest)?.take(&**self.ledger.store()).await?,
             None => None,
         };
-        let (mut items, mut new, mut corrections, mut warnings) =
-            (Vec::new(), Vec::new(), Vec::new(), warnings(&fates));
-        let (mut existing, mut cancelled) = (HashMap::<String, JobId>::new(), Vec::new());
-        for (index, (mut job, fate)) in request.jobs.into_iter().zip(fates).enumerate() {
-            // If a row is not added, replace uses of its `ref` with the id of its existing job.
-            for name in &mut job.attributes.after {
-                *name = existing.get(name.as_str()).unwrap_or(name).clone();
-            }
-            if let (Some(name), Fate::Replaces(Target { id, .. }) | Fate::Skipped(Added { id, .. })) =
-                (&job.attributes.reference, &fate)
-            {
-                existing.insert(name.to_string(), id.clone());
-            }
+        let (mut items, mut corrections, mut cancelled) = (Vec::new(), Vec::new(), Vec::new());
+        for (index, fate) in fates.iter().enumerate() {
             match fate {
-                Fate::New => new.push((index, job)),
-                Fate::Replaces(Target { id, failed_at, .. }) if first_sent.is_some_and(|at| failed_at > Some(at)) => {
+                Fate::New => {}
+                Fate::Replaces(target) if first_sent.is_some_and(|at| target.failed_at > Some(at)) => {
                     let why = "its job has run again since this request was first sent";
-                    items.push((index, skipped(&id, Some(State::Failed), why)));
+                    items.push((index, skipped(&target.id, Some(State::Failed), why)));
                 }
-                Fate::Replaces(Target { id, fence, correction, new_key, steps, stored, is_cancelled, .. }) => {
-                    self.prepare_correction(&stored, &correction.payload, new_key.is_some()).await?;
-                    let mut restart = steps.map_or_default(|steps| steps.0).at_fence(Some(fence));
-                    (restart.payload, restart.key) = (Some(correction.payload), new_key);
-                    cancelled.extend(is_cancelled.then(|| id.clone()));
-                    corrections.push((index, id, restart));
+                Fate::Replaces(target) => {
+                    let Target { id, fence, correction, new_key, steps, stored, is_cancelled, .. } = &**target;
+                    self.prepare_correction(stored, &correction.payload, new_key.is_some()).await?;
+                    let mut restart = steps.as_ref().map_or_default(|steps| steps.0.clone()).at_fence(Some(*fence));
+                    (restart.payload, restart.key) = (Some(correction.payload.clone()), new_key.clone());
+                    cancelled.extend(is_cancelled.then_some(id));
+                    corrections.push((index, id.clone(), restart));
                 }
-                Fate::Skipped(item) => items.push((index, item)),
+                Fate::Skipped(item) => items.push((index, item.clone())),
             }
         }
         if !cancelled.is_empty() {
-            self.reinstate(&Vec::from_iter(&cancelled)).await?;
+            self.reinstate(&cancelled).await?;
         }
+        let mut warnings = warnings(fates);
         items.extend(self.restart_corrected(&corrections, &mut warnings).await?);
-        if !new.is_empty() {
-            let (indexes, jobs): (Vec<_>, _) = new.into_iter().unzip();
-            let mut rest = ImportRequest::new(jobs);
-            rest.key_and_digest = request.key_and_digest;
-            let added = self.add_new(rest.into_plain()).await;
-            let added = added.map_err(|error| match error {
-                Error::At { index, source } => source.at(indexes[index]),
-                error => error,
-            })?;
-            items.extend(indexes.into_iter().zip(added.items));
-            warnings.extend(added.warnings);
-        }
-        items.sort_by_key(|(index, _)| *index);
-        Ok(AddOutcome::new(items.into_iter().map(|(_, item)| item).collect(), warnings))
+        Ok((items, warnings))
     }
 
     /// Returns the result of each correction with the index of its row.

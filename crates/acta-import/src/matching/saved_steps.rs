@@ -30,7 +30,7 @@ impl Importer {
             }
             let why = match choice.zip(chosen) {
                 Some((choice, Ok(plan))) => {
-                    target.steps = Some(Box::new((choice.clone(), plan)));
+                    target.steps = Some((choice.clone(), plan));
                     continue;
                 }
                 Some((_, Err(error))) => error.to_string(),

@@ -7,7 +7,7 @@ use acta_core::model::bounded;
 use acta_core::{Error, Namespace, Result, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::remote::{or_nothing, perform};
+use crate::remote::perform;
 use crate::{ImportOps, ImportTable, Importer};
 
 const MAPPINGS: Records<ImportMapping> = Records::of(RecordKind::Mapping);
@@ -61,7 +61,7 @@ impl Importer {
 
     /// The different tables of the imports that were not cancelled, newest first.
     pub async fn earlier_tables(&self) -> Result<Vec<ImportTable>> {
-        or_nothing(perform(&self.ledger).tables(self.namespace.clone()).await)
+        perform(&self.ledger).tables(self.namespace.clone()).await
     }
 
     /// Replaces a table's layout by the one that the queue remembers for it, because only an operator may change that.

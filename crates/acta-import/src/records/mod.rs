@@ -9,6 +9,7 @@ mod naming;
 pub(crate) mod prints;
 mod recording;
 pub(crate) mod repeats;
+pub(crate) mod rivals;
 pub(crate) mod table;
 pub(crate) mod ties;
 
@@ -22,6 +23,7 @@ use acta::internal::text::CountExt;
 use acta::internal::{Records, Stored};
 use acta::ops::{BATCH, BulkOutcome, JobAction, JobView, Target};
 use acta_core::interface::{Amendment, JobQuery, RecordKind};
+use acta_core::value::if_found;
 use acta_core::{Error, Handled, Identity, Json, Label, Name, Namespace, Result, State, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -240,6 +242,21 @@ impl Imports {
 }
 
 impl Importer {
+    /// Whether an import has added jobs, even if its sender has not recorded that yet, or never will.
+    pub(crate) async fn has_added(&self, import: &Import) -> Result<bool> {
+        if import.added > 0 || import.finished_at.is_some() {
+            return Ok(import.added > 0);
+        }
+        let mut query = JobQuery::new().import(import.id.as_str()).without_payloads();
+        import.narrow(&mut query);
+        let mut is_found = false;
+        let note = |_| {
+            is_found = true;
+            Ok(())
+        };
+        if_found(self.ledger.jobs().for_each(query, note).await).map(|_| is_found)
+    }
+
     /// The queue's imports among the ledger's latest 1,000, as they were last counted.
     pub(crate) async fn latest_imports(&self) -> Result<Vec<Import>> {
         let latest = IMPORTS.last(&self.ledger, None, BATCH).await?.into_iter();

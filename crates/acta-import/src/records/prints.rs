@@ -3,11 +3,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use acta::Encryption;
 use acta::internal::{Records, random_hex, sha256};
 use acta::ops::JobView;
 use acta_core::interface::RecordKind;
 use acta_core::model::JobSpec;
-use acta_core::value::envelope::is_encrypted;
+use acta_core::value::digest;
+use acta_core::value::envelope::Envelope;
 use acta_core::{Identity, Json, Label, Result, State};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -50,9 +52,51 @@ impl Printed {
 }
 
 /// A row's print in each notation of numbers and dates. They differ only if a cell has two meanings.
+#[derive(Clone)]
 pub(super) struct Print([u64; NOTATIONS]);
 
 impl Print {
+    /// An encrypted payload has no cells, so only the same text under the same key has its print.
+    pub(super) fn of(values @ Values { payload, key, lane }: Values<'_>, view: &View) -> Self {
+        if let Some(envelope) = Envelope::of(payload) {
+            return Self::of_text(&envelope.sealed, values, view);
+        } else if view.columns.is_empty() {
+            return Self::of_text(&digest(payload).to_string(), values, view);
+        }
+        let [key, lane] = [key, lane].map(|label| label.map_or("", Label::as_str));
+        let cells = Cells::of(payload);
+        let text = |column| if view.key.as_ref() == Some(column) { key.into() } else { cells.text(column) };
+        let texts: Vec<_> = view.columns.iter().map(text).collect();
+        let values: Vec<_> = texts.iter().map(|text| values_by_notation(text)).collect();
+        // A lane that comes from a column makes no difference of its own.
+        let lane =
+            if !lane.is_empty() && cells.0.keys().any(|column| cells.text(column).trim() == lane) { "" } else { lane };
+        let print = |notation: usize| {
+            let mut values: Vec<&Cow<'_, str>> = values.iter().map(|value| &value[notation]).collect();
+            values[view.columns.len() - view.unordered..].sort_unstable();
+            hash([lane].into_iter().chain(values.into_iter().map(AsRef::as_ref)))
+        };
+        let has_one_meaning = values.iter().all(|value| value.iter().all(|other| *other == value[0]));
+        Self(if has_one_meaning { [print(0); NOTATIONS] } else { std::array::from_fn(print) })
+    }
+
+    fn of_text(text: &str, Values { key, lane, .. }: Values<'_>, view: &View) -> Self {
+        let key = key.filter(|_| view.columns.is_empty() || view.key.is_some());
+        let [key, lane] = [key, lane].map(|label| label.map_or("", Label::as_str));
+        Self([hash([lane, key, text]); NOTATIONS])
+    }
+
+    /// The print under each encryption key. A plain one would let a reader of the ledger guess the row.
+    fn under_each_key(&self, encryption: &Encryption) -> Vec<Self> {
+        let mut prints = vec![Self([0; NOTATIONS]); encryption.key_ids().len()];
+        for (notation, plain) in self.0.iter().enumerate() {
+            for (print, sealed) in prints.iter_mut().zip(encryption.under_each_key(&plain.to_string())) {
+                print.0[notation] = hash([sealed.as_str()]);
+            }
+        }
+        prints
+    }
+
     /// Each with its notation mixed in, so that `03/04` does not match `04/03` as read the other way.
     pub(super) fn tagged(&self) -> impl Iterator<Item = u64> {
         self.0.iter().zip(1..).map(|(print, tag)| print ^ tag)
@@ -138,27 +182,30 @@ impl Import {
 }
 
 impl Importer {
-    /// Only the keyed digest of an encrypted payload may be stored, so another spelling gives another print.
-    pub(super) fn print(&self, Values { payload, key, lane }: Values<'_>, view: &View) -> Result<Print> {
-        let [key, lane] = [key, lane].map(|label| label.map_or("", Label::as_str));
-        if view.columns.is_empty() || self.ledger.encrypts() || is_encrypted(payload) {
-            let key = if view.columns.is_empty() || view.key.is_some() { key } else { "" };
-            return Ok(Print([hash([lane, key, &self.digest_of(payload)?.to_string()]); NOTATIONS]));
+    /// What this handle stores for a row.
+    fn stored_prints(&self, values: Values<'_>, view: &View) -> Vec<u64> {
+        let print = self.readable_print(values, view);
+        if !self.ledger.encrypts() {
+            return print.stored();
         }
-        let cells = Cells::of(payload);
-        let text = |column| if view.key.as_ref() == Some(column) { key.into() } else { cells.text(column) };
-        let texts: Vec<_> = view.columns.iter().map(text).collect();
-        let values: Vec<_> = texts.iter().map(|text| values_by_notation(text)).collect();
-        // A lane that comes from a column makes no difference of its own.
-        let lane =
-            if !lane.is_empty() && cells.0.keys().any(|column| cells.text(column).trim() == lane) { "" } else { lane };
-        let print = |notation: usize| {
-            let mut values: Vec<&Cow<'_, str>> = values.iter().map(|value| &value[notation]).collect();
-            values[view.columns.len() - view.unordered..].sort_unstable();
-            hash([lane].into_iter().chain(values.into_iter().map(AsRef::as_ref)))
-        };
-        let has_one_meaning = values.iter().all(|value| value.iter().all(|other| *other == value[0]));
-        Ok(Print(if has_one_meaning { [print(0); NOTATIONS] } else { std::array::from_fn(print) }))
+        print.under_each_key(self.ledger.encryption()).first().map_or_default(Print::stored)
+    }
+
+    /// The prints that a row may be known by: that of its cells, and under each encryption key, those that this handle
+    /// and a server would store.
+    pub(super) fn possible_prints(&self, values: Values<'_>, view: &View) -> Vec<Print> {
+        let (encryption, payload) = (self.ledger.encryption(), self.readable(values.payload));
+        let mut prints = vec![Print::of(Values { payload: &payload, ..values }, view)];
+        if self.ledger.encrypts() {
+            prints.extend(prints[0].under_each_key(encryption));
+            prints.extend(encryption.under_each_key(payload.as_str()).map(|text| Print::of_text(&text, values, view)));
+        }
+        prints
+    }
+
+    /// The print of the row's cells, if they can be read here.
+    pub(super) fn readable_print(&self, values: Values<'_>, view: &View) -> Print {
+        Print::of(Values { payload: &self.readable(values.payload), ..values }, view)
     }
 
     async fn save_prints(&self, import: &Import, prints: &[u64], request: Option<String>) -> Result<()> {
@@ -174,7 +221,7 @@ impl Importer {
     pub(crate) async fn keep_prints(&self, import: &Import, request: &ImportRequest, added: &[usize]) -> Result<()> {
         let (view, mut prints) = (import.view(), Vec::new());
         for index in added.iter().filter(|_| import.keyless > 0) {
-            prints.extend(self.print((&request.jobs[*index]).into(), &view)?.stored());
+            prints.extend(self.stored_prints((&request.jobs[*index]).into(), &view));
         }
         self.save_prints(import, &prints, request_of(request)).await
     }
@@ -183,8 +230,8 @@ impl Importer {
     pub(crate) async fn keep_corrected_print(&self, job: &Identity, payload: &Json) -> Result<()> {
         let import = if job.dedup_key.is_none() { Imports::of(&self.ledger).of_job(job).await? } else { None };
         let Some(import) = import.filter(|import| import.keyless > 0) else { return Ok(()) };
-        let print = self.print(Values { payload, ..job.into() }, &import.view())?;
-        self.save_prints(&import, &print.stored(), None).await
+        let prints = self.stored_prints(Values { payload, ..job.into() }, &import.view());
+        self.save_prints(&import, &prints, None).await
     }
 
     pub(crate) async fn forget_prints(&self, import: &Import) -> Result<()> {

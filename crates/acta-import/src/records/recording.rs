@@ -31,6 +31,8 @@ pub(crate) struct SourceFile {
     /// For a table: the row of each job.
     pub(crate) rows: Vec<SheetRow>,
     pub(crate) table: Option<ImportTable>,
+    /// The table has no key, and its sender has not said that this is meant.
+    pub(crate) assumes_no_key: Option<bool>,
     /// If it was compared with the earlier imports: the rows that are left out for the sake of their jobs.
     pub(crate) repeats: Option<Repeats>,
 }
@@ -188,7 +190,7 @@ impl ImportOps<'_> {
         }
         let corrects = request.origins.is_some();
         let lines = request.file.as_ref().map_or_default(SourceFile::lines);
-        let (mut outcome, mut comparison) = match self.add_file(queue, &import, request).await {
+        let (mut outcome, mut comparison) = match queue.add_file(&import, &request).await {
             Err(error) if !error.is_outcome_unknown() => {
                 // If this fails too, the first error says why.
                 let _ = self.forget_import(&import).await;

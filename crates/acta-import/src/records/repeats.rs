@@ -1,6 +1,6 @@
 //! The rows of a file that no key keeps out, although an earlier import has added the same values.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use acta::internal::grants::Right;
 use acta::ops::JobView;
@@ -11,19 +11,24 @@ use acta_core::{Error, JobId, Name, Namespace, Result, State};
 use serde::{Deserialize, Serialize};
 
 use super::prints::{Print, Printed, Values, View, has_made_way};
+use super::rivals::Revision;
 use super::table::{key_parts, named_like};
-use super::{IMPORTS, Import};
 use crate::matching::{Comparison, Fate};
 use crate::remote::perform;
 use crate::{ImportOps, ImportRequest, ImportTable, Importer};
+
+const UNREADABLE: &str = "rows without a key cannot be compared with earlier ones, because they cannot be decrypted here; \
+    import this file without --server, where all their encryption keys are set, or add --take repeats";
 
 /// What a comparison with the earlier imports has found.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Repeats {
     /// By the index of each row: its job, if that may yet be cancelled.
     pub(crate) rows: BTreeMap<usize, Option<JobId>>,
-    /// The imports that were looked at, and whether each had added its jobs.
-    seen: BTreeMap<Name, bool>,
+    /// The queue's revision before the comparison.
+    pub(super) revision: Revision,
+    /// The imports that had added their jobs.
+    pub(super) compared: BTreeSet<Name>,
 }
 
 /// How many earlier rows have each print.
@@ -35,6 +40,14 @@ impl Earlier {
         for print in prints {
             *self.0.entry(print).or_default() += 1;
         }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.values().all(|count| *count == 0)
+    }
+
+    fn take_any(&mut self, prints: &[Print]) -> Option<u64> {
+        prints.iter().find_map(|print| self.take(print))
     }
 
     /// Takes one row with this print, so that it matches no other. Returns the print under which it was known.
@@ -127,25 +140,30 @@ impl Importer {
     /// The indexes of the rows that would become new jobs, and what was found about the others.
     pub(crate) async fn new_rows(&self, request: &ImportRequest, fates: &[Fate]) -> Result<(Vec<usize>, Comparison)> {
         let comparison = self.compare(request, fates).await?;
-        let is_new = |index: &usize| matches!(fates[*index], Fate::New) && !comparison.compared.contains(index);
+        let is_new = |index: &usize| fates[*index].is_new() && !comparison.compared.contains(index);
         Ok(((0..fates.len()).filter(is_new).collect(), comparison))
     }
 
-    /// Adds the rows of an import as a view shows them: from its prints if it has such, or else from its jobs.
+    /// Adds the rows of an import as a view shows them: from its jobs, and for those that were pruned, from its prints.
+    /// The prints are enough if they are of that view, none is void, and nothing is encrypted.
     async fn recall(&self, printed: &Printed, view: &View, earlier: &mut Earlier) -> Result<()> {
         let import = &printed.import;
         let is_stored = import.keyless > 0 && *view == import.view();
         earlier.add(printed.prints().take_while(|_| is_stored));
-        if is_stored && import.cancelled_at.is_none() {
+        if is_stored && import.cancelled_at.is_none() && !self.ledger.encrypts() {
             return Ok(());
         }
         let visit = |job: JobView| {
-            let print = || self.print((&job.job.identity).into(), view);
-            match (is_stored, has_made_way(&job)) {
-                (true, true) => _ = earlier.take(&print()?),
-                (false, false) => earlier.add(print()?.stored()),
-                _ => {}
+            let prints = self.possible_prints((&job.job.identity).into(), view);
+            if is_stored {
+                earlier.take_any(&prints);
             }
+            if has_made_way(&job) {
+                return Ok(());
+            } else if is_encrypted(&self.readable(job.payload())) {
+                return Err(Error::conflict(UNREADABLE));
+            }
+            earlier.add(prints[0].stored());
             Ok(())
         };
         self.ledger.jobs().for_each(JobQuery::new().import(import.id.as_str()), visit).await.map(drop)
@@ -157,7 +175,7 @@ impl Importer {
         for (Printed { import, .. }, view) in imports {
             let visit = |job: JobView| {
                 if !matches!(job.state(), State::Succeeded | State::Cancelled) {
-                    for print in self.print((&job.job.identity).into(), view)?.stored() {
+                    for print in self.readable_print((&job.job.identity).into(), view).stored() {
                         open.entry(print).or_default().push(job.id().clone());
                     }
                 }
@@ -171,7 +189,7 @@ impl Importer {
     }
 
     /// Those of the `rows` that repeat a row of one of the `imports`.
-    async fn repeats_among(
+    pub(super) async fn repeats_among(
         &self,
         request: &ImportRequest,
         rows: &[usize],
@@ -200,11 +218,15 @@ impl Importer {
                 groups.entry(group).or_default().push((printed, earlier));
             }
         }
+        let is_unreadable = rows.iter().any(|index| is_encrypted(&self.readable(&request.jobs[*index].payload)));
         let mut repeats = BTreeMap::new();
-        for (group, imports) in groups {
+        for (group, imports) in groups.into_iter().filter(|_| !rows.is_empty()) {
             let (mut earlier, mut found) = (Earlier::default(), BTreeMap::new());
             for (printed, view) in &imports {
                 self.recall(printed, view, &mut earlier).await?;
+            }
+            if is_unreadable && !earlier.is_empty() {
+                return Err(Error::conflict(UNREADABLE));
             }
             let is_open = |index: &&usize| !repeats.contains_key(*index) && (group.covers_keyed || !is_keyed(index));
             for view in group.views() {
@@ -213,7 +235,8 @@ impl Importer {
                     let without_lane = values.lane.map(|_| Values { lane: None, ..values });
                     for values in [values].into_iter().chain(without_lane) {
                         if !found.contains_key(&index) {
-                            found.extend(earlier.take(&self.print(values, &view)?).map(|print| (index, print)));
+                            let print = earlier.take_any(&self.possible_prints(values, &view));
+                            found.extend(print.map(|print| (index, print)));
                         }
                     }
                 }
@@ -228,15 +251,16 @@ impl Importer {
 impl ImportOps<'_> {
     /// [`Importer::repeats`] for the caller.
     pub(crate) async fn repeats(&self, namespace: &Namespace, request: &ImportRequest) -> Result<Repeats> {
-        let (queue, mut repeats) = (self.queue(Right::Add, namespace)?, Repeats::default());
+        let queue = self.queue(Right::Add, namespace)?;
+        let mut repeats = Repeats { revision: queue.revision().await?, ..Repeats::default() };
         let Some(file) = &request.file else { return Ok(repeats) };
         let config = queue.config().await?;
         let is_keyless =
             |job| config.complete(job).dedup.is_none() || !gaps_in_key(job, file.table.as_ref()).is_empty();
         let (has_keyless, mut imports) = (request.jobs.iter().any(is_keyless), Vec::new());
         for printed in queue.printed_imports().await? {
-            let has_added = self.has_added(&printed.import).await?;
-            repeats.seen.insert(printed.import.id.clone(), has_added);
+            let has_added = queue.has_added(&printed.import).await?;
+            repeats.compared.extend(has_added.then(|| printed.import.id.clone()));
             let is_relevant = has_added && (has_keyless || printed.import.has_keyless_rows());
             // A request that is sent again does not repeat its own rows.
             if is_relevant && !(printed.is_of(request) && queue.has_accepted(request).await?) {
@@ -250,7 +274,7 @@ impl ImportOps<'_> {
         self.admit(namespace, request).await?;
         let (rows, _) = queue.new_rows(request, &queue.fates(request).await?).await?;
         repeats.rows = queue.repeats_among(request, &rows, &imports).await?;
-        // Under another encryption key, the same rows have other prints.
+        // The jobs may have been pruned, and their prints be under an encryption key that is gone.
         let is_same = |Printed { import, .. }: &Printed| {
             (&import.sha256, &import.table, import.cancelled_at) == (&file.sha256, &file.table, None)
         };
@@ -261,34 +285,5 @@ impl ImportOps<'_> {
             repeats.rows = rows.into_iter().map(|index| (index, None)).collect();
         }
         Ok(repeats)
-    }
-
-    /// Refuses rows that another import has added since they were compared. Call it after their prints are stored.
-    pub(crate) async fn check_no_rival(&self, own: &Import, request: &ImportRequest, rows: &[usize]) -> Result<()> {
-        let compared = request.file.as_ref().and_then(|file| file.repeats.as_ref());
-        let Some(Repeats { seen, .. }) = compared.filter(|_| own.keyless > 0) else { return Ok(()) };
-        let (queue, mut rivals) = (Importer::new(&self.ledger, &own.queue), Vec::new());
-        for printed in queue.printed_imports().await? {
-            let is_late = match seen.get(&printed.import.id) {
-                Some(had_added) => !had_added && self.has_added(&printed.import).await?,
-                None => printed.import.id != own.id,
-            };
-            if is_late && !printed.is_of(request) {
-                rivals.push(printed);
-            }
-        }
-        if rivals.is_empty() || queue.repeats_among(request, rows, &rivals).await?.is_empty() {
-            return Ok(());
-        }
-        Err(Error::conflict("another import is adding some of the same rows; import the file again to see which"))
-    }
-
-    /// Whether an import has added jobs, even if its sender was interrupted before it could record that.
-    async fn has_added(&self, import: &Import) -> Result<bool> {
-        if import.added > 0 || import.finished_at.is_some() {
-            return Ok(import.added > 0);
-        }
-        let Some(stored) = IMPORTS.get(&self.ledger, import.id.as_str()).await? else { return Ok(false) };
-        Ok(self.recount(stored).await?.added > 0)
     }
 }

@@ -79,6 +79,16 @@ pub(crate) fn named_like<'c>(columns: &'c [String], name: &str) -> Option<&'c St
     columns.iter().find(|column| *column == name).or_else(loosely)
 }
 
+/// The latest key columns of the `earlier` tables that are all among these headings.
+pub(crate) fn earlier_key<'e, 'h>(
+    earlier: &'e [ImportTable],
+    headings: impl Iterator<Item = &'h str>,
+) -> Option<&'e [String]> {
+    let headings: Vec<_> = headings.map(normalized).collect();
+    let mut keys = earlier.iter().map(|table| &table.key_columns[..]);
+    keys.find(|keys| !keys.is_empty() && keys.iter().all(|column| headings.contains(&normalized(column))))
+}
+
 /// The values of so many columns in a key.
 pub(crate) fn key_parts(key: &Label, columns: usize) -> Vec<String> {
     if columns == 1 { vec![key.to_string()] } else { split_key(key.as_str()) }

@@ -163,6 +163,15 @@ async fn of_two_files_that_are_checked_at_once_only_one_adds_the_same_rows() {
 }
 
 #[tokio::test]
+async fn a_file_without_a_key_is_refused_if_another_has_just_chosen_one() {
+    let office = Office::new();
+    let keyless = office.request(&MARCH.replace("12,50", "13,50"), "", Intent::default()).await.unwrap();
+    office.import(MARCH, BY_INVOICE).await;
+    assert!(office.queue().add(keyless).await.unwrap_err().to_string().contains("has just chosen a key"));
+    assert_eq!(office.jobs().await.len(), 2);
+}
+
+#[tokio::test]
 async fn rows_are_known_however_many_imports_the_ledger_has_had_since() {
     let office = Office::new();
     office.import(MARCH, "").await;

@@ -2,11 +2,12 @@
 
 use std::borrow::Borrow;
 
-use acta_core::interface::{Delivered, Enqueued, JobBatch, Record, RequestKey};
+use acta_core::interface::{Delivered, Enqueued, JobBatch, RequestKey, Swap};
 use acta_core::model::JobSpec;
 use acta_core::rules::enqueue::shrinking;
 use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span, Traceparent};
 use tokio_postgres::Row;
+use tokio_postgres::types::Type;
 
 use super::PostgresStore;
 use super::composite::{Composites, Fields, Jsonb};
@@ -85,38 +86,55 @@ fn delivered(rows: &[Row]) -> Result<Vec<Delivered>> {
     Fields::of(rows)?.into_iter().map(decode).collect()
 }
 
+/// The further arguments of `acta._add_keyed`.
+struct Keyed {
+    delivery_keys: Vec<String>,
+    record_key: String,
+    content: String,
+    until: i64,
+    timed_stem: Option<String>,
+}
+
+impl Keyed {
+    fn of(key: &RequestKey, jobs: usize) -> Self {
+        let record = key.record();
+        Self {
+            delivery_keys: key.delivery_keys().take(jobs).map(|key| key.to_string()).collect(),
+            record_key: record.key.clone(),
+            content: record.value.as_str().into(),
+            until: record.expires_at.as_millis(),
+            timed_stem: key.timed_keys().next().and_then(|first| first.as_str().strip_suffix('0').map(Into::into)),
+        }
+    }
+}
+
+/// A call that adds a batch, with or without an idempotency key.
+struct Add(NewJobs, Option<Keyed>);
+
+impl Add {
+    fn statement(&self) -> (&'static str, Vec<Param<'_>>) {
+        let Some(Keyed { delivery_keys, record_key, content, until, timed_stem }) = &self.1 else {
+            return (statement!("enqueue"), self.0.params(&[(&false, Type::BOOL)]));
+        };
+        let rest: [Param<'_>; _] = [
+            (delivery_keys, Type::TEXT_ARRAY),
+            (record_key, Type::TEXT),
+            (content, Type::TEXT),
+            (until, Type::INT8),
+            (timed_stem, Type::TEXT),
+        ];
+        (statement!("enqueue_request"), self.0.params(&rest))
+    }
+}
+
 impl PostgresStore {
     pub(super) async fn enqueue_jobs(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        let rest: &[Param<'_>] = params![false => BOOL];
-        self.add_with(batch, None, (statement!("enqueue"), rest), enqueued, |added| added.created).await
-    }
-
-    pub(super) async fn enqueue_if(&self, batch: JobBatch, record: Record) -> Result<Vec<Enqueued>> {
-        let (mut randoms, queue, now) = (self.randoms().await, batch.namespace.clone(), self.given_now());
-        let jobs = NewJobs::of(&batch, self.stems(&mut randoms, &queue, batch.jobs.len()), now)?;
-        let add = move |session: &Session| {
-            if !record.is_among(&records::hold(session, &record.kind, &[&record.key], now)?) {
-                return Ok(Vec::new());
-            }
-            let params = jobs.params(params![false => BOOL]);
-            enqueued(&session.all_in(Some(batch.namespace.family()), statement!("enqueue"), &params)?)
-        };
-        let added = self.write(add).await?;
-        randoms.take(added.iter().filter(|job| job.created).count());
-        self.wake(&queue).await;
-        Ok(added)
+        self.add_with(batch, None, enqueued, |added| added.created).await
     }
 
     pub(super) async fn enqueue_request(&self, batch: JobBatch, key: &RequestKey) -> Result<Vec<Delivered>> {
-        let keys: Vec<_> = key.delivery_keys().take(batch.jobs.len()).map(|key| key.to_string()).collect();
-        let record = key.record();
-        let (content, until) = (record.value.as_str(), record.expires_at.as_millis());
-        let timed = key.timed_keys().next();
-        let timed_stem = timed.as_ref().and_then(|first| first.as_str().strip_suffix('0'));
-        let rest: &[Param<'_>] =
-            params![keys => TEXT_ARRAY, record.key => TEXT, content => TEXT, until => INT8, timed_stem => TEXT];
         let is_created = |answer: &Delivered| matches!(answer, Delivered::Now { created: true, .. });
-        self.add_with(batch, Some(key), (statement!("enqueue_request"), rest), delivered, is_created).await
+        self.add_with(batch, Some(key), delivered, is_created).await
     }
 
     /// Waits until no other try of this request is in progress, and returns whether one was accepted.
@@ -127,12 +145,11 @@ impl PostgresStore {
         request.was_accepted(self, queue).await
     }
 
-    /// Runs a statement that adds a batch, given its further parameters and the key of its request.
+    /// Adds a batch, given the key of its request.
     async fn add_with<T>(
         &self,
-        JobBatch { namespace, jobs, is_shared, .. }: JobBatch,
+        JobBatch { namespace, jobs, is_shared, only_if, .. }: JobBatch,
         request: Option<&RequestKey>,
-        (sql, rest): (&str, &[Param<'_>]),
         decode: fn(&[Row]) -> Result<Vec<T>>,
         is_created: fn(&T) -> bool,
     ) -> Result<Vec<T>> {
@@ -141,22 +158,48 @@ impl PostgresStore {
         let (count, jobs) = (jobs.len(), encode(shrinking(jobs))?);
         let stems = self.stems(&mut randoms, &namespace, count);
         let jobs = NewJobs { queue: namespace.to_string(), jobs, stems, now: self.given_now() };
-        self.notifier.called();
-        let mut call = if is_shared { Call::SharedAdd } else { Call::Other };
-        let rows = loop {
-            match self.notifier.after(call, &namespace, (sql, &jobs.params(rest))).await {
-                Err(error) if call == Call::SharedAdd && error.is_busy() && !error.is_queue_full() => {}
-                rows => break rows?,
-            }
-            // The lock may be that of an earlier try of this request, whose answer the callers still need.
-            if !Box::pin(self.has_accepted(&namespace, request)).await? {
-                return Err(Error::locked());
-            }
-            call = Call::Other;
+        let add = Add(jobs, request.map(|key| Keyed::of(key, count)));
+        let rows = match only_if {
+            Some(swap) => Box::pin(self.add_and_swap(&namespace, add, *swap)).await?,
+            None => self.add_alone(&namespace, add, request, is_shared).await?,
         };
-        drop(jobs);
         let answers = decode(&rows)?;
         randoms.take(answers.iter().filter(|answer| is_created(answer)).count());
         Ok(answers)
+    }
+
+    async fn add_alone(
+        &self,
+        queue: &Namespace,
+        add: Add,
+        request: Option<&RequestKey>,
+        is_shared: bool,
+    ) -> Result<Vec<Row>> {
+        self.notifier.called();
+        let (mut call, (sql, params)) = (if is_shared { Call::SharedAdd } else { Call::Other }, add.statement());
+        loop {
+            match self.notifier.after(call, queue, (sql, &params)).await {
+                Err(error) if call == Call::SharedAdd && error.is_busy() && !error.is_queue_full() => {}
+                rows => return rows,
+            }
+            // The lock may be that of an earlier try of this request, whose answer the callers still need.
+            if !Box::pin(self.has_accepted(queue, request)).await? {
+                return Err(Error::locked());
+            }
+            call = Call::Other;
+        }
+    }
+
+    /// The swap comes last, because a large add would hold the record's lock for longer than another call waits.
+    async fn add_and_swap(&self, queue: &Namespace, add: Add, swap: Swap) -> Result<Vec<Row>> {
+        let (family, now) = (queue.family(), self.given_now());
+        let write = move |session: &Session| {
+            let (sql, params) = add.statement();
+            let rows = session.all_in(Some(family), sql, &params)?;
+            Swap::require(records::swap(session, std::slice::from_ref(&swap), now)? == [true]).map(|()| rows)
+        };
+        let rows = self.write(write).await?;
+        self.wake(queue).await;
+        Ok(rows)
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use acta_core::interface::{Record, RecordKind, RecordQuery};
-use acta_core::{Json, Result, Timestamp};
+use acta_core::interface::{Record, RecordKind, RecordQuery, Swap};
+use acta_core::{Result, Timestamp};
 use tokio_postgres::Row;
 
 use super::PostgresStore;
@@ -13,9 +13,6 @@ use super::connection::Connections;
 use super::connection::capacity::Call;
 use super::session::{Session, params, statement};
 use crate::batcher::Batcher;
-
-/// The value that a record must still have, and the record to write.
-type Swap = (Option<Json>, Record);
 
 pub(super) fn decode(row: &Row) -> Result<Record> {
     Ok(Record::new(get(row, 0)?, get(row, 1)?, &codec::json(row, 2)?)?.expiring(Timestamp::from_millis(get(row, 3)?)))
@@ -51,12 +48,12 @@ pub(super) fn hold(session: &Session, kind: &str, keys: &[&str], now: Option<i64
 }
 
 /// Makes swaps of one kind in order, and returns whether each wrote.
-fn swap(session: &Session, swaps: &[Swap], now: Option<i64>) -> Result<Vec<bool>> {
-    let keys: Vec<_> = swaps.iter().map(|(_, record)| record.key.as_str()).collect();
-    let held = hold(session, &swaps[0].1.kind, &keys, now)?;
+pub(super) fn swap(session: &Session, swaps: &[Swap], now: Option<i64>) -> Result<Vec<bool>> {
+    let keys: Vec<_> = swaps.iter().map(|swap| swap.record.key.as_str()).collect();
+    let held = hold(session, &swaps[0].record.kind, &keys, now)?;
     let mut current: HashMap<_, _> = held.iter().map(|record| (&record.key, &record.value)).collect();
     let mut written = Vec::with_capacity(swaps.len());
-    for (expected, record) in swaps {
+    for Swap { expected, record } in swaps {
         let is_expected = current.get(&record.key).copied() == expected.as_ref();
         if is_expected {
             current.insert(&record.key, &record.value);
@@ -102,7 +99,7 @@ impl PostgresStore {
     /// Concurrent swaps of workers' records share a transaction. Other kinds do not, because they may wait for a lock.
     pub(super) async fn swap_one_record(&self, one: Swap) -> Result<bool> {
         let (db, clock) = (Arc::clone(&self.db), self.clock.clone());
-        if one.1.kind != RecordKind::Worker.name() {
+        if one.record.kind != RecordKind::Worker.name() {
             return Ok(swap_all(db, vec![one], self.given_now()).await? == [true]);
         }
         let send = move |swaps: Vec<Swap>| {

@@ -7,7 +7,7 @@ use acta_core::interface::{
     Amendments, Beat, Claim, ClaimOptions, Common, Contact, Delivered, Enqueued, FailurePage, FileWrite, Finding,
     Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery,
     Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
-    SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, TransactionStatus, Wave,
+    SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, Swap, TransactionStatus, Wave,
 };
 use acta_core::model::{ChildCounts, Diagnosis, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Trend};
 use acta_core::{
@@ -184,7 +184,7 @@ impl Store for PostgresStore {
     }
 
     async fn swap_record(&self, expected: Option<Json>, record: Record) -> Result<bool> {
-        self.swap_one_record((expected, record)).await
+        self.swap_one_record(Swap { expected, record }).await
     }
 
     async fn outlooks(&self, claims: Vec<(Claim, ClaimOptions)>) -> Result<Vec<Outlook>> {
@@ -295,12 +295,9 @@ impl Store for PostgresStore {
         self.list_cancelled_dependents().await
     }
 
-    async fn add(&self, mut batch: JobBatch) -> Result<Vec<Enqueued>> {
+    async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
         batch.check()?;
-        match batch.only_if.take() {
-            Some(record) => self.enqueue_if(batch, *record).await,
-            None => self.enqueue_jobs(batch).await,
-        }
+        self.enqueue_jobs(batch).await
     }
 
     async fn exchange(&self, wave: Option<Wave>, claim: Claim, options: ClaimOptions) -> Result<claim::Exchanged> {

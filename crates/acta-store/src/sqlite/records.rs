@@ -1,6 +1,6 @@
 //! Records.
 
-use acta_core::interface::{Record, RecordQuery, RequestKey};
+use acta_core::interface::{Record, RecordQuery, RequestKey, Swap};
 use acta_core::{Json, Result, Timestamp};
 
 use super::connection::{Db, Statement, statement};
@@ -37,6 +37,10 @@ pub(super) fn swap(db: &Db, expected: Option<&Json>, record: &Record, now: Times
     put(db, record)?;
     db.execute(statement!("remove_expired_records"), [now.as_millis()])?;
     Ok(true)
+}
+
+pub(super) fn require_swap(db: &Db, Swap { expected, record }: &Swap, now: Timestamp) -> Result<()> {
+    Swap::require(swap(db, expected.as_ref(), record, now)?)
 }
 
 /// Saves the record of a request, unless it is a repeat. Refuses a key that a different request has used.

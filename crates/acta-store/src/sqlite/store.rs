@@ -97,8 +97,9 @@ impl Store for SqliteStore {
     }
 
     async fn add_request(&self, batch: JobBatch, key: RequestKey) -> Result<Vec<Delivered>> {
-        let (now, JobBatch { namespace, mut jobs, .. }) = (self.environment.clock.now(), batch);
+        let (now, JobBatch { namespace, mut jobs, only_if, .. }) = (self.environment.clock.now(), batch);
         self.write(move |session| {
+            only_if.map_or(Ok(()), |swap| records::require_swap(session.db, &swap, now))?;
             session.ensure_namespace(&namespace)?;
             if let Some(answers) = existing(session, &namespace, |rules| rules.add_timed(&key, &mut jobs))? {
                 return Ok(answers);
@@ -302,14 +303,12 @@ impl Store for SqliteStore {
     }
 
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        let Some(record) = batch.only_if else {
+        let Some(swap) = batch.only_if else {
             return self.create_and_change(batch.namespace, move |rules| rules.add_owned(batch.jobs)).await;
         };
         let now = self.environment.clock.now();
         self.write(move |session| {
-            if !record.is_among(&records::list(session.db, &record.kind, Some(&record.key), now)?) {
-                return Ok(Vec::new());
-            }
+            records::require_swap(session.db, &swap, now)?;
             session.ensure_namespace(&batch.namespace)?;
             existing(session, &batch.namespace, |rules| rules.add_owned(batch.jobs))
         })

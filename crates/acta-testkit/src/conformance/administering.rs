@@ -1,6 +1,9 @@
 //! Queue policies, deletion, logs, records and search.
 
-use acta_core::interface::{Contact, Failure, Heartbeats, JobBatch, JobFilter, JobQuery, Outcome, Record, RecordKind};
+use acta_core::interface::{
+    Contact, Delivered, Failure, Heartbeats, JobBatch, JobFilter, JobQuery, Outcome, Record, RecordKind, RequestKey,
+    Swap,
+};
 use acta_core::model::{FailureKind, Presence};
 use acta_core::{Backoff, Name, QueueConfig, State, StoreExt as _, Timestamp};
 
@@ -78,17 +81,29 @@ pub async fn records_are_compared_and_swapped(fixture: Fixture) {
     assert_eq!(fixture.store.records("kind".into(), Some("key".into())).await, Ok(Vec::new()));
 }
 
-/// An add that depends on a record creates no queue once the record has changed.
+/// An add that depends on a record changes it, and creates no queue if another call has changed it first.
 pub async fn an_add_can_depend_on_a_record(fixture: Fixture) {
     let (store, record) = (&fixture.store, |value: u8| Record::new("kind", "key", &value).unwrap());
-    let add_if = async |value| store.add(JobBatch::new(namespace("q"), vec![new_job()]).only_if(record(value))).await;
+    let batch = |expected: Option<u8>, value| {
+        let swap = Swap { expected: expected.map(|value| record(value).value), record: record(value) };
+        JobBatch::new(namespace("q"), vec![new_job()]).only_if(Some(swap))
+    };
+    let key = || RequestKey::new(&namespace("q"), "key", "digest", Fixture::at(0)).unwrap();
     let existing = async || store.existing(vec![namespace("other"), namespace("q"), namespace("Q")]).await;
-    assert_eq!(add_if(1).await, Ok(Vec::new()));
+    assert!(Swap::has_refused(&store.add(batch(Some(1), 3)).await.unwrap_err()));
     assert_eq!(store.swap_record(None, record(2)).await, Ok(true));
-    assert_eq!((add_if(1).await, existing().await), (Ok(Vec::new()), Ok(vec![false; 3])));
-    let added = add_if(2).await.unwrap();
+    assert!(Swap::has_refused(&store.add(batch(None, 3)).await.unwrap_err()));
+    assert!(Swap::has_refused(&store.add_request(batch(Some(1), 3), key()).await.unwrap_err()));
+    assert_eq!(existing().await, Ok(vec![false; 3]));
+    let added = store.add(batch(Some(2), 3)).await.unwrap();
     assert_eq!(existing().await, Ok(vec![false, true, false]));
     assert_eq!(fixture.claim_one("q", "r").await.identity.id, added[0].id);
+
+    let delivered = store.add_request(batch(Some(3), 4), key()).await.unwrap();
+    assert!(matches!(delivered[..], [Delivered::Now { created: true, .. }]), "{delivered:?}");
+    let add = |value| store.add(batch(Some(4), value));
+    let rivals: [_; 3] = tokio::join!(add(5), add(6), add(7)).into();
+    assert_eq!(rivals.iter().filter(|added| added.is_ok()).count(), 1, "{rivals:?}");
 }
 
 /// Calls that are made together get their own answers, although a store may send them as one.

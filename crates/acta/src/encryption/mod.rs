@@ -145,6 +145,12 @@ impl Encryption {
         (new != old && payload.as_str().contains(&old)).then(|| Json::trusted(payload.as_str().replace(&old, &new)))
     }
 
+    /// A payload as each of the keys would encrypt it, without readable members.
+    #[doc(hidden)]
+    pub fn under_each_key(&self, plain: &str) -> impl Iterator<Item = String> {
+        self.keys.iter().filter_map(move |key| key.seal("", plain))
+    }
+
     pub(crate) fn has_keys(&self) -> bool {
         !self.keys.is_empty() || self.fault.is_some()
     }

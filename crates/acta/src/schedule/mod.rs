@@ -10,7 +10,7 @@ mod timetable;
 
 use std::time::Duration;
 
-use acta_core::interface::{Record, RecordKind};
+use acta_core::interface::{Record, RecordKind, Swap};
 use acta_core::{Error, Json, Result, Timestamp};
 use acta_store::health::Health;
 use futures_util::future::{BoxFuture, join_all};
@@ -177,9 +177,12 @@ impl Scheduler {
     ) -> Result<()> {
         let Some(tick) = status.pending else { return status.advance(now, is_blocked) };
         // The schedule may have been removed since it was loaded, with its queue, which an add would create again.
-        let record = Record::new(RecordKind::Schedule.name(), status.schedule.name.as_str(), &loaded)?;
-        let Some(job) = self.ledger.store().add(status.job(Some(tick)).only_if(record)).await?.pop() else {
-            return Ok(());
+        let Some(loaded) = loaded else { return Ok(()) };
+        let record = Record::new(RecordKind::Schedule.name(), status.schedule.name.as_str(), loaded)?;
+        let unchanged = Swap { expected: Some(loaded.clone()), record: record.expiring(status.expires_at()) };
+        let job = match self.ledger.store().add(status.job(Some(tick)).only_if(Some(unchanged))).await {
+            Err(error) if Swap::has_refused(&error) => return Ok(()),
+            added => added?.swap_remove(0),
         };
         if !job.created && Some(tick) < status.rewound_from {
             let schedule = status.schedule.name.as_str();

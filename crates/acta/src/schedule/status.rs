@@ -187,7 +187,11 @@ impl ScheduleStatus {
 
     /// Returns false if a peer changed the status since it was loaded.
     pub(super) async fn save(&self, ledger: &Ledger, loaded: Option<Json>) -> Result<bool> {
-        let expires_at = self.next_at.map_or(Timestamp::MAX, |tick| tick.plus_ms(KEPT_MS));
-        SCHEDULES.put(ledger, self.schedule.name.as_str(), loaded, self, expires_at).await
+        SCHEDULES.put(ledger, self.schedule.name.as_str(), loaded, self, self.expires_at()).await
+    }
+
+    /// When its record expires.
+    pub(super) fn expires_at(&self) -> Timestamp {
+        self.next_at.map_or(Timestamp::MAX, |tick| tick.plus_ms(KEPT_MS))
     }
 }

@@ -10,11 +10,12 @@ use super::sorting::{self, Sorted};
 use crate::file::cells::{notation, types};
 use crate::file::errors::{Fault, Faults, ImportError, Result, at};
 use crate::file::header::Table;
-use crate::file::options::{Options, normalized};
+use crate::file::options::Options;
 use crate::file::outline::ShownRow;
 use crate::file::questions::{Choice, Question, SHOWN_ROWS, place};
 use crate::file::reading::Row;
 use crate::file::syntax::{AS_WRITTEN, COLUMNS, DELIMITER, HEADER_ROW, MAP, REPEATED_KEYS, UNIQUE};
+use crate::records::table::earlier_key;
 use crate::spelling::{KEPT_DIGITS, is_rounded};
 
 pub(crate) fn read_table(table: Table, collector: &mut Collector<'_>) -> Result<()> {
@@ -52,7 +53,10 @@ fn read_items(Table { header, body, layout: known, .. }: Table, collector: &mut 
     let mut questions = Vec::new();
     let data = headings::data_columns((&header, &items), (options, family), &mut layout, &mut questions);
     let (columns, renamed) = columns_of(&headings::completed(&header, &items), &data)?;
-    questions.extend(ask_for_earlier_key(&header, &columns, options));
+    if columns.keys.is_empty() && !options.wants_no_key() {
+        collector.imported.assumes_no_key = true;
+        questions.extend(ask_for_earlier_key(&header, options));
+    }
     questions.extend(ask_about_shared_keys(&items, &columns, options));
     collector.imported.notes.push(columns.describe());
     collector.imported.warnings.extend(summary);
@@ -90,14 +94,9 @@ fn read_items(Table { header, body, layout: known, .. }: Table, collector: &mut 
     Ok(())
 }
 
-/// Asks if the table is given no key, although it has the key columns of an earlier import.
-fn ask_for_earlier_key(header: &Row, columns: &Columns, options: &Options) -> Option<Question> {
-    if !columns.keys.is_empty() || options.wants_no_key() {
-        return None;
-    }
-    let is_heading = |column: &String| header.filled().any(|heading| normalized(heading) == normalized(column));
-    let mut earlier = options.earlier.iter().map(|table| &table.key_columns);
-    let keys = earlier.find(|keys| !keys.is_empty() && keys.iter().all(is_heading))?;
+/// Asks if a table that is given no key has the key columns of an earlier import.
+fn ask_for_earlier_key(header: &Row, options: &Options) -> Option<Question> {
+    let keys = earlier_key(&options.earlier, header.filled())?;
     let names = keys.iter().map(|column| format!("{column:?}")).collect::<Vec<_>>().join(" and ");
     let entries: Vec<_> = keys.iter().map(|column| format!("key={column}")).collect();
     let entries: Vec<_> = entries.iter().map(|entry| (MAP, entry.as_str())).collect();

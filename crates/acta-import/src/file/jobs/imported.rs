@@ -31,6 +31,8 @@ pub struct Imported {
     /// Which columns became fields.
     pub notes: Vec<String>,
     pub warnings: Vec<String>,
+    /// The table has no key, and its sender has not said that this is meant.
+    pub(crate) assumes_no_key: bool,
     pub(crate) choices: Choices,
     pub(crate) syntax: Syntax,
 }
@@ -71,6 +73,9 @@ impl Imported {
         if let Some(name) = &self.file_name {
             request =
                 request.imported_from(name, &self.sha256).with_rows(std::mem::take(&mut self.rows), self.table.take());
+        }
+        if let Some(file) = &mut request.file {
+            file.assumes_no_key = self.assumes_no_key.then_some(true);
         }
         if intent.replaces_failed {
             request = request.replacing_failed(self.origins.clone()).with_steps(&intent.steps);

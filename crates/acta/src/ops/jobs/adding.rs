@@ -1,6 +1,6 @@
 //! Adding jobs that have no Rust type.
 
-use acta_core::interface::{Delivered, Enqueued, JobBatch, RequestKey};
+use acta_core::interface::{Delivered, Enqueued, JobBatch, RequestKey, Swap};
 use acta_core::model::JobSpec;
 use acta_core::value::envelope::is_encrypted;
 use acta_core::value::pointer::has_value_at;
@@ -108,8 +108,9 @@ impl Queue {
         self.ledger.perform().add(self.namespace.clone(), request).await
     }
 
+    /// See [`JobBatch::only_if`].
     #[doc(hidden)]
-    pub async fn add_new(&self, request: AddRequest) -> Result<AddOutcome> {
+    pub async fn add_new(&self, request: AddRequest, only_if: Option<Swap>) -> Result<AddOutcome> {
         let AddRequest { mut jobs, key_and_digest, is_shared } = request;
         for (index, job) in jobs.iter_mut().enumerate() {
             self.ledger.stack.enqueue(&self.namespace, job).map_err(|error| error.at(index))?;
@@ -134,7 +135,7 @@ impl Queue {
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
         let unreadable = jobs.first().and_then(|job| unreadable_warning(&config, job));
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
-        let batch = JobBatch::new(self.namespace.clone(), jobs).shared(is_shared);
+        let batch = JobBatch::new(self.namespace.clone(), jobs).shared(is_shared).only_if(only_if);
         let mut items: Vec<Added> = match request_key {
             Some(key) => self.add_once(batch, &keys, key).await?,
             None => store.add(batch).await?.into_iter().map(Into::into).collect(),
@@ -246,7 +247,7 @@ impl CallerOps<'_> {
         self.rights.check_dependencies(&self.ledger, namespace, &request.jobs).await?;
         self.rights.sign(namespace, &mut request.jobs);
         let plain_text = self.ledger.encryption().plain_text_warning(&request.jobs);
-        let mut outcome = queue.add_new(request).await?;
+        let mut outcome = queue.add_new(request, None).await?;
         outcome.warnings.extend(plain_text);
         Ok(outcome)
     }

@@ -28,6 +28,7 @@ mod remote_rights;
 mod retention;
 mod scaling;
 mod schedules;
+mod senders;
 mod sensitive;
 mod serving;
 mod sessions;
