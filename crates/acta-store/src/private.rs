@@ -10,9 +10,6 @@ use crate::ownership::OpenedFile;
 use crate::postgres::{MORE_AUTHORITIES, Options};
 use crate::{Address, MigrateOptions, Opened, PostgresStore};
 
-/// How long a connection stays open without a call.
-const IDLE: Duration = Duration::from_secs(10);
-
 /// Parses an application's database URL. A relative path starts in `folder`.
 pub fn address(url: &str, folder: &Path) -> Result<Address> {
     let wrong = |why: String| Err(Error::invalid("ledger", url, why));
@@ -116,10 +113,10 @@ impl PrivateStore {
         }
     }
 
-    /// Closes the connections to PostgreSQL that no call is using.
-    pub fn close_idle_connections(&self) {
+    /// Closes the connections to PostgreSQL that no call has used for this long.
+    pub fn close_connections(&self, idle: Duration) {
         if let Opened::Postgres(store) = &self.opened {
-            store.close_idle_connections(IDLE);
+            store.close_idle_connections(idle);
         }
     }
 

@@ -23,6 +23,8 @@ use crate::ops::BATCH;
 use crate::{Ledger, Scheduler};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// How long a connection stays open without a call.
+const IDLE: Duration = Duration::from_secs(10);
 /// How long the background work goes on without a request from a worker. Each sends a heartbeat every 5 seconds.
 const LINGER: Duration = Duration::from_secs(20);
 
@@ -137,6 +139,18 @@ impl PrivateLedger {
         }
     }
 
+    /// Closes the connections to the database, for as long as the clients are closed. The database can then be dropped.
+    pub async fn rest(&self, are_closed: impl Fn() -> bool) {
+        // A client for each web request keeps its connection, and a worker's background work has time to end.
+        for pause in [INTERVAL / 20, INTERVAL / 4, INTERVAL] {
+            sleep(pause).await;
+            if !are_closed() {
+                return;
+            }
+            self.store.close_connections(Duration::ZERO);
+        }
+    }
+
     async fn workers_gone(&self) {
         while self.has_workers() && timeout(LINGER, self.heard.notified()).await.is_ok() {}
     }
@@ -144,7 +158,7 @@ impl PrivateLedger {
     async fn tend_store(&self) -> Error {
         loop {
             sleep(INTERVAL).await;
-            self.store.close_idle_connections();
+            self.store.close_connections(IDLE);
             if let Err(error) = self.check() {
                 return error;
             }

@@ -1,5 +1,8 @@
 //! The API of a private server. It admits only the holder of its secret, and opens the ledger at the first request.
 
+mod channel;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -9,8 +12,11 @@ use acta_core::{Error, Result};
 use acta_store::Address;
 use axum::Router;
 use axum::extract::{FromRequest as _, Request, State};
+use axum::http::header::{CONNECTION, UPGRADE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures_util::FutureExt as _;
+use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -65,6 +71,8 @@ pub struct PrivateServer {
     /// The digest of the `Authorization` header that it accepts.
     authorization: String,
     attempts: Cached<()>,
+    /// How many are open.
+    channels: AtomicUsize,
     open: OnceLock<Open>,
     has_opened: CancellationToken,
     /// Cancelled once a request has found that the ledger has to be opened again.
@@ -85,6 +93,7 @@ impl PrivateServer {
             setup,
             authorization: sha256(format!("Bearer {secret}")),
             attempts: Cached::default(),
+            channels: AtomicUsize::new(0),
             open: OnceLock::new(),
             has_opened: CancellationToken::new(),
             is_stale: CancellationToken::new(),
@@ -93,7 +102,7 @@ impl PrivateServer {
     }
 
     pub fn router(self: &Arc<Self>) -> Router {
-        Router::new().fallback(answer).with_state(Arc::clone(self))
+        Router::new().fallback(admit).with_state(Arc::clone(self))
     }
 
     /// When the client's first worker began, if it has one that has not signed off.
@@ -138,6 +147,27 @@ impl PrivateServer {
         self.is_stale.run_until_cancelled(Box::pin(ledger.run(reported))).await.unwrap_or_else(|| ledger.check())
     }
 
+    /// Serves the channel that a request asks for.
+    fn open_channel(self: Arc<Self>, request: Request) -> Response {
+        tokio::spawn(async move {
+            let Ok(stream) = hyper::upgrade::on(request).await else { return };
+            self.channels.fetch_add(1, Ordering::SeqCst);
+            let answer = |request| answer(Arc::clone(&self), request).map(IntoResponse::into_response);
+            // After any other error the client has gone, or will connect again.
+            if let Err(error) = channel::serve(TokioIo::new(stream), answer).await
+                && error.kind() == std::io::ErrorKind::InvalidData
+            {
+                tracing::warn!(%error, "a channel has ended with a frame that cannot be read");
+            }
+            if self.channels.fetch_sub(1, Ordering::SeqCst) == 1
+                && let Some(open) = self.open.get()
+            {
+                open.ledger.rest(|| self.channels.load(Ordering::SeqCst) == 0).await;
+            }
+        });
+        (StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "upgrade"), (UPGRADE, channel::PROTOCOL)]).into_response()
+    }
+
     /// Whether opening would create an empty ledger in the place of the one that the client has used.
     async fn is_gone(&self, expected: Option<&str>) -> bool {
         let (None, Ok(setup), Some(_)) = (self.open.get(), &self.setup, expected) else { return false };
@@ -178,9 +208,20 @@ fn of_opening(error: Error) -> Problem {
     if error.is_unavailable() && !error.is_permanent() { error.into() } else { Problem::misconfigured(&error) }
 }
 
-async fn answer(State(server): State<Arc<PrivateServer>>, request: Request) -> Result<Response, Problem> {
+async fn admit(State(server): State<Arc<PrivateServer>>, request: Request) -> Result<Response, Problem> {
     if header(request.headers(), "authorization").map(sha256).as_ref() != Some(&server.authorization) {
         return Err(Problem::new(StatusCode::UNAUTHORIZED, "this server is private to the process that started it"));
+    }
+    if header(request.headers(), "upgrade") == Some(channel::PROTOCOL) {
+        return Ok(server.open_channel(request));
+    }
+    answer(server, request).await
+}
+
+async fn answer(server: Arc<PrivateServer>, request: Request) -> Result<Response, Problem> {
+    // It needs no ledger, so a server that does not answer it has hung.
+    if request.uri().path() == "/private/ping" {
+        return Ok(StatusCode::NO_CONTENT.into_response());
     }
     if server.is_gone(identity::expected(request.headers())).await {
         return Err(identity::replaced());
