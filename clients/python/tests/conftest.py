@@ -9,10 +9,11 @@ import pytest
 import acta
 import acta.testing
 import robots
+from acta._transport import private
 from acta._transport.endpoint import Endpoint
 from acta._worker.signs import Signs
 from deploys import App
-from support import BINARY, TIMEOUT, Server, restore_signals
+from support import BINARY, TIMEOUT, Server, restore_signals, servers_of
 from support.proxy import Proxy
 from tls import TlsServer
 
@@ -68,7 +69,7 @@ def frequent_heartbeats(monkeypatch):
 def skip_time(monkeypatch):
     """A function that moves the clock of calls' deadlines forward by some seconds."""
     skipped = []
-    for module in ("_transport.attempts", "_transport.connections", "_producing.following"):
+    for module in ("_transport.attempts", "_transport.pools", "_producing.following"):
         monkeypatch.setattr(f"acta.{module}.monotonic", lambda: time.monotonic() + sum(skipped))
     return skipped.append
 
@@ -153,3 +154,18 @@ def punctual(monkeypatch, frequent_heartbeats):
     """A stall of the machine excuses no timeout."""
     monkeypatch.setattr("acta._worker.attempt.Attempt.frozen", 0)
     monkeypatch.setattr("acta._runtime.contact._SILENCE", TIMEOUT)
+
+
+@pytest.fixture
+def started(environment, monkeypatch):
+    """A function that lists the private servers which this test has started."""
+    monkeypatch.setenv("ACTA_ORCHESTRATOR", BINARY)
+    before = set(servers_of(os.getpid()))
+
+    def started():
+        return sorted(set(servers_of(os.getpid())) - before)
+
+    yield started
+    # Not by a signal, whose warning would appear in the next test's log.
+    for server in list(private._servers.values()):
+        server.stop()

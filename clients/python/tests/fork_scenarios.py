@@ -111,7 +111,7 @@ def a_fork_waits_for_openssl_but_not_for_a_peer(client, queue, verify=True):
         handshake(*arguments)
 
     ssl.SSLSocket.do_handshake = slow_handshake
-    acta._runtime.openssl._MAX_FORK_DELAY = acta._transport.attempts._CONNECT_TIMEOUT = TIMEOUT
+    acta._runtime.openssl._MAX_FORK_DELAY = acta._transport.pools._CONNECT_TIMEOUT = TIMEOUT
     with socket.create_server(("127.0.0.1", 0)) as silent:
         waiting = background(
             acta.Client(f"https://127.0.0.1:{silent.getsockname()[1]}", verify=verify).queue("q").enqueue

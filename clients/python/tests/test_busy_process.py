@@ -12,7 +12,7 @@ import anyio.to_thread
 import pytest
 
 import acta
-from acta._transport.connections import _ASYNC_REQUESTS
+from acta._transport.pools import _ASYNC_REQUESTS
 from support import TIMEOUT, eventually
 
 
@@ -132,8 +132,8 @@ def test_a_slow_file_is_not_blamed_on_the_server(client, queue, release):
 
 
 def test_waiting_for_a_turn_is_not_blamed_on_the_server(proxy, queue, release, monkeypatch):
-    monkeypatch.setattr("acta._transport.connections._ASYNC_REQUESTS", 1)
-    monkeypatch.setattr("acta._transport.connections._MAX_SLOW_REQUESTS", 0)
+    monkeypatch.setattr("acta._transport.pools._ASYNC_REQUESTS", 1)
+    monkeypatch.setattr("acta._transport.pools._MAX_SLOW_REQUESTS", 0)
     proxy.on_request = lambda *_: release.wait(TIMEOUT)
     job = queue.enqueue()
 

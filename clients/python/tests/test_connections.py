@@ -75,7 +75,7 @@ def peer(listen):
 @pytest.fixture
 def client(peer, monkeypatch):
     """It makes one attempt, so no retry hides a fault. A stall of the machine ends none of its connections."""
-    monkeypatch.setattr("acta._transport.connections._LIMITS.keepalive_expiry", TIMEOUT)
+    monkeypatch.setattr("acta._transport.pools._LIMITS.keepalive_expiry", TIMEOUT)
     with acta.Client(peer.url, retry_for=0) as client:
         yield client
 
@@ -223,7 +223,8 @@ def test_a_request_has_the_headers_that_httpx_would_give_it(peer, client, method
     headers = {"content-type": "text/plain", "Idempotency-Key": "k"}
     client._http.call(Request(method, "/a", body, headers=headers))
     headers["Acta-Ledger"] = "unknown"
-    usual = client._http.connections._clients.get().build_request(method, peer.url, content=body, headers=headers)
+    own = client._http.connections._pools._clients.get()
+    usual = own.build_request(method, peer.url, content=body, headers=headers)
     sent = [(name.lower(), value) for name, value in peer.requests[0].items()]
     assert sorted(sent) == sorted(usual.headers.multi_items())
     assert sent[0][0] == "host"

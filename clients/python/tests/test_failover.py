@@ -2,7 +2,6 @@
 
 import socket
 
-import httpx
 import pytest
 
 from acta._transport.attempts import Attempts
@@ -16,11 +15,11 @@ def silence(monkeypatch):
 
     def begin(route, count=1):
         def divert(self):
-            options = real(self)
-            if route in options["url"] and len(waits) < count:
-                waits.append(options["timeout"].read)
-                options.update(url=f"http://127.0.0.1:{listener.getsockname()[1]}", timeout=httpx.Timeout(1, read=0.01))
-            return options
+            exchange = real(self)
+            if route in exchange.url and len(waits) < count:
+                waits.append(exchange.patience)
+                exchange.url, exchange.patience = f"http://127.0.0.1:{listener.getsockname()[1]}", 0.01
+            return exchange
 
         monkeypatch.setattr(Attempts, "next", divert)
         return waits

@@ -21,27 +21,13 @@ import psycopg
 import pytest
 
 import acta
-from acta._transport import private
 from databases import database, execute
-from support import BINARY, REPOSITORY, TIMEOUT, eventually, run, servers_of
+from support import BINARY, REPOSITORY, TIMEOUT, eventually, run
 from support.postgres import program
 
 CONNECTIONS = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name ~ '^acta'"
 
-
-@pytest.fixture(autouse=True)
-def started(environment, monkeypatch):
-    """A function that lists the private servers which this test has started."""
-    monkeypatch.setenv("ACTA_ORCHESTRATOR", BINARY)
-    before = set(servers_of(os.getpid()))
-
-    def started():
-        return sorted(set(servers_of(os.getpid())) - before)
-
-    yield started
-    # Not by a signal, whose warning would appear in the next test's log.
-    for server in list(private._servers.values()):
-        server.stop()
+pytestmark = pytest.mark.usefixtures("started")
 
 
 @pytest.fixture

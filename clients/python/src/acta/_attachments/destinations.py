@@ -3,9 +3,8 @@
 import hashlib
 import io
 
-import httpx
-
 from .._model.errors import BadAttachment
+from .._model.exchange import ReadError
 from .attachment import Attachment, Writable
 
 # The server ends a damaged file early, which looks like a broken connection except that it recurs.
@@ -38,7 +37,7 @@ class Sink:
 
     def end(self) -> None:
         if self._position < self._attachment.size:
-            raise httpx.ReadError("the download ended early")
+            raise ReadError("the download ended early")
         if self._digest.hexdigest() != self._attachment.sha256:
             raise self._damaged("does not match its SHA-256 digest")
 

@@ -46,6 +46,8 @@ class BaseQueue:
     def _add(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
         def send(items: list[NewItem]) -> list[Added]:
             batch = encode_items(items)
+            if self._http.endpoint.is_private:  # That server joins concurrent enqueues itself.
+                return self._http.run(operations.add(self._path, batch, idempotency_key))
             with self._http.sharing.get().enter(self._http.call, self._path, batch, idempotency_key) as caller:
                 if caller and (added := caller.wait()):
                     return [added]
@@ -57,6 +59,8 @@ class BaseQueue:
     async def _add_async(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
         async def send(items: list[NewItem]) -> list[Added]:
             batch = encode_items(items)
+            if self._http.endpoint.is_private:
+                return await self._http.run_async(operations.add(self._path, batch, idempotency_key))
             with self._http.sharing.get().enter(self._http.call, self._path, batch, idempotency_key) as caller:
                 if caller and (added := await caller.wait_async()):
                     return [added]

@@ -13,13 +13,13 @@ from typing import Any, TypeVar
 
 from .clock import monotonic
 from .process import at_fork
+from .sockets import Selector
 
 T = TypeVar("T")
 
 # A call only computes, so it ends much sooner, unless a signal handler or a debugger has stopped its thread.
 _MAX_FORK_DELAY = 5.0
 _TICK = 0.001
-_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 # Threads. Each enters its own set before it looks at the other, so no lock is needed, and calls run in parallel.
 _calling: set[int] = set()
@@ -88,7 +88,7 @@ def _enter(thread: int) -> None:
 
 def _wait(descriptor: int, event: int, timeout: float | None) -> None:
     _calling.discard(get_ident())
-    with _Selector() as selector:
+    with Selector() as selector:
         selector.register(descriptor, event)
         if not selector.select(timeout):
             raise TimeoutError("timed out")

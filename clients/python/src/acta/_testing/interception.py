@@ -4,13 +4,13 @@ It replaces a few methods when the first test server starts, so that clients pay
 """
 
 from collections.abc import Generator
+from dataclasses import replace
 from functools import cache
 from typing import Any, cast
 from weakref import WeakSet
 
-import httpx
-
 from .._model.errors import ActaError
+from .._model.exchange import Exchange, Response
 from .._producing.producer import BaseQueue
 from .._transaction.staging import Staging
 from .._transaction.step_record import StepRecord
@@ -28,8 +28,8 @@ from .ledger import TestLedger, exclusive_ledger, inherit, ledger_at, running
 from .staging import TestStaging
 from .steps import TestStepRecord
 
-# Yields the options of each request to make, and is answered with its response.
-_Exchange = Generator[dict[str, Any], httpx.Response, httpx.Response]
+# Yields each request to make, and is answered with its response.
+_Detour = Generator[tuple[Exchange, LedgerIds], Response, Response]
 
 _request, _request_async = Connections.request, Connections.request_async
 _screen = QueueWorker._screen
@@ -85,64 +85,62 @@ def _screen_without_deploys(queue_worker: QueueWorker, attempt: Attempt) -> None
         attempt.plan.pop("typed", None)
 
 
-def _intercept(connections: Connections, **options: Any) -> httpx.Response:
-    exchange = _exchange(connections, options)
-    options = next(exchange)
+def _intercept(connections: Connections, exchange: Exchange, ledger_ids: LedgerIds) -> Response:
+    detour = _detour(connections, exchange, ledger_ids)
+    arguments = next(detour)
     while True:
         try:
-            options = exchange.send(_request(connections, **options))
+            arguments = detour.send(_request(connections, *arguments))
         except StopIteration as end:
-            return cast(httpx.Response, end.value)
+            return cast(Response, end.value)
 
 
-async def _intercept_async(connections: Connections, **options: Any) -> httpx.Response:
-    exchange = _exchange(connections, options)
-    options = next(exchange)
+async def _intercept_async(connections: Connections, exchange: Exchange, ledger_ids: LedgerIds) -> Response:
+    detour = _detour(connections, exchange, ledger_ids)
+    arguments = next(detour)
     while True:
         try:
-            options = exchange.send(await _request_async(connections, **options))
+            arguments = detour.send(await _request_async(connections, *arguments))
         except StopIteration as end:
-            return cast(httpx.Response, end.value)
+            return cast(Response, end.value)
 
 
-def _exchange(connections: Connections, options: dict[str, Any]) -> _Exchange:
+def _detour(connections: Connections, exchange: Exchange, ledger_ids: LedgerIds) -> _Detour:
     if any(connections is ledger.http.connections for ledger in running):
-        return (yield options)
-    if ledger := ledger_at(options["url"]):
-        return (yield from _with_test_ledger(ledger, options))
+        return (yield exchange, ledger_ids)
+    if ledger := ledger_at(exchange.url):
+        return (yield from _with_test_ledger(ledger, exchange))
     if not (ledger := exclusive_ledger()):
-        return (yield options)
-    if options["url"].startswith(PRIVATE_URL):
-        options = {**options, "url": ledger.url + options["url"].removeprefix(PRIVATE_URL)}
+        return (yield exchange, ledger_ids)
+    if exchange.url.startswith(PRIVATE_URL):
+        exchange = replace(exchange, url=ledger.url + exchange.url.removeprefix(PRIVATE_URL))
     elif connections not in _indirect:
-        if options["method"] == "GET":
-            return (yield options)
+        if exchange.method == "GET":
+            return (yield exchange, ledger_ids)
         # Only a throw-away ledger has a test clock. Reading it changes nothing.
         endpoint = next(http.endpoint for http in list(_http.instances) if http.connections is connections)
-        reading = {"method": "POST", "url": f"{endpoint.url}/test/clock", "content": b"{}", "params": None}
-        answer = yield {**options, **reading, "source": None, "sink": None, "headers": {}, "ledger_ids": LedgerIds()}
-        if answer.is_server_error:
+        reading = Exchange("POST", f"{endpoint.url}/test/clock", {}, b"{}", exchange.deadline, exchange.patience)
+        answer = yield reading, LedgerIds()
+        if answer.status_code >= 500:
             return answer
-        if not answer.is_success:
+        if answer.status_code >= 300:
             raise ActaError(
                 f"this client would write to the real ledger at {endpoint.host} during a test; "
                 "call acta_server.attach(client), or create the client without a URL so that it uses ACTA_URL"
             )
         _indirect.add(connections)
-    return (yield from _with_test_ledger(ledger, options))
+    return (yield from _with_test_ledger(ledger, exchange))
 
 
-def _with_test_ledger(ledger: TestLedger, options: dict[str, Any]) -> _Exchange:
+def _with_test_ledger(ledger: TestLedger, exchange: Exchange) -> _Detour:
     """The request finds every job that has committed before it."""
     send_due_tasks()
-    options = {**options, "ledger_ids": LedgerIds()}  # The client will have another ledger in the next test.
     with ledger.locked() as journal:
         ledger.deliver()
-        options = {**options, "url": journal.with_ledger_ids(options["url"].encode()).decode()}
-        if isinstance(options["content"], bytes):
-            options["content"] = journal.with_ledger_ids(options["content"])
-    response = yield options
+        url = journal.with_ledger_ids(exchange.url.encode()).decode()
+        exchange = replace(exchange, url=url, content=exchange.content and journal.with_ledger_ids(exchange.content))
+    response = yield exchange, LedgerIds()  # The client will have another ledger in the next test.
     if "json" in response.headers.get("content-type", ""):
         with ledger.locked() as journal:
-            response._content = journal.with_stand_ins(response.content)
+            response.content = journal.with_stand_ins(response.content)
     return response

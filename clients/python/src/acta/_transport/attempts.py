@@ -1,28 +1,30 @@
-"""Retries, deadlines and errors of one HTTP request."""
+"""Retries, deadlines and errors of one request."""
 
 import random
 import re
 from collections.abc import Callable
 from functools import cache
-from typing import Any
-
-import httpx
 
 from .._model.errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, QueueFull, Unavailable
+from .._model.exchange import (
+    Exchange,
+    LocalTimeout,
+    ReadTimeout,
+    Response,
+    TransportError,
+    UntrustedServer,
+    UnusableBinary,
+    query,
+)
 from .._model.json import encode
 from .._model.request import LONG_PATIENCE, MAX_PATIENCE, Request
 from .._model.wire import FOREVER
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
-from .connections import UntrustedServer
-from .delays import LocalTimeout, is_unsent
 from .endpoint import Endpoint
-from .private import UnusableBinary
-from .transfers import is_file
 
 REFUSED_BODY = {400, 413}
 _TRANSIENT = {408, 429, 502, 503, 504}
-_CONNECT_TIMEOUT = 5.0
 _MAX_PAUSE = 2.0
 # After this many tries without an answer, a robot takes its server for slow rather than frozen.
 _SHORT_TRIES = 4
@@ -84,42 +86,34 @@ class Attempts:
         return self
 
     @property
-    def is_held(self) -> bool:
-        return self._request.hold > 0
-
-    @property
     def usual_delay(self) -> float:
         """How long a healthy server may take to answer: the time of a long poll, or any time for a file."""
         return FOREVER if self._request.source or self._request.sink else self._request.hold
 
-    def next(self) -> dict[str, Any]:
-        """The arguments of the next attempt."""
+    def next(self) -> Exchange:
         request = self._request
-        connect = max(min(_CONNECT_TIMEOUT, self._deadline - monotonic()), 0.001)
-        return {
-            "method": request.method,
-            "url": self._endpoint.url + request.path,
-            "deadline": self._deadline,
-            "ledger_ids": self._endpoint.ledger_ids,
-            "content": self._content,
-            "source": request.source,
-            "sink": request.sink,
-            "params": request.params,
-            "headers": request.headers,
-            "timeout": httpx.Timeout(self._patience + request.hold, connect=connect),
-        }
+        url = self._endpoint.url + (f"{request.path}?{query(request.params)}" if request.params else request.path)
+        return Exchange(
+            request.method,
+            url,
+            request.headers,
+            self._content,
+            self._deadline,
+            self._patience + request.hold,
+            request.hold > 0,
+            request.source,
+            request.sink,
+        )
 
-    def judge(self, outcome: httpx.Response | httpx.TransportError) -> httpx.Response | float:
+    def judge(self, outcome: Response | TransportError) -> Response | float:
         """Return a successful response, or the seconds to wait before the next attempt."""
-        if isinstance(outcome, httpx.Response) and (is_file(outcome) if self._request.sink else _is_success(outcome)):
+        if isinstance(outcome, Response) and (outcome.is_file if self._request.sink else _is_success(outcome)):
             # A starting worker may have a death to report. That must not decide whether it stops at a fault.
             self._endpoint.has_answered |= self._request.path != "/workers/deaths"
             return outcome
-        if self._had_old_secret(outcome):
-            return 0.0
         error = _error_of(outcome, self._endpoint)
         is_refused = isinstance(error, ApiError) and 400 <= error.status < 500
-        if not (is_refused or (isinstance(outcome, httpx.TransportError) and is_unsent(outcome))):
+        if not (is_refused or (isinstance(outcome, TransportError) and outcome.is_unsent)):
             self._request.is_in_doubt = True
         if self._request.source and isinstance(error, ApiError) and error.field == "attachments":
             # The server noticed late that an earlier attempt was cut, and removed the upload that both share.
@@ -137,21 +131,15 @@ class Attempts:
         if not self._has_failed:
             self._has_failed = True
             logger.warning("%s; retrying", error)
-        self._silences += isinstance(outcome, httpx.ReadTimeout)
+        self._silences += isinstance(outcome, ReadTimeout)
         may_be_slow = self._silences >= _SHORT_TRIES if self._is_of_robot else self._deadline != FOREVER
-        if isinstance(outcome, httpx.ReadTimeout) and may_be_slow:
+        if isinstance(outcome, ReadTimeout) and may_be_slow:
             self._patience = min(self._patience * 2, self._max_patience)
         pause = error._retry_after + random.uniform(self._pause / 2, self._pause)
         self._pause = min(self._pause * 2, _MAX_PAUSE)
         if pause >= left and self._deadline != self._request.deadline:
             raise CallTimedOut(f"the call timed out: {error}")
         return min(pause, left)
-
-    def _had_old_secret(self, outcome: httpx.Response | httpx.TransportError) -> bool:
-        local = self._endpoint.local
-        if not (local and isinstance(outcome, httpx.Response) and outcome.status_code == 401):
-            return False
-        return monotonic() < self._deadline and local.has_other_secret(outcome.request)
 
     def _may_pass(self, error: Exception) -> bool:
         """Whether a robot should take this error for a temporary one.
@@ -170,23 +158,21 @@ class Attempts:
         return error.status >= 500 or (error.code == "unexpected" and error.status not in REFUSED_BODY)
 
 
-def _is_success(response: httpx.Response) -> bool:
+def _is_success(response: Response) -> bool:
     is_json = response.headers.get("content-type", "").startswith("application/json")
-    return response.status_code == 204 or (response.is_success and is_json)
+    return response.status_code == 204 or (200 <= response.status_code < 300 and is_json)
 
 
-def _error_of(outcome: httpx.Response | httpx.TransportError, endpoint: Endpoint) -> Exception:
+def _error_of(outcome: Response | TransportError, endpoint: Endpoint) -> Exception:
     host = endpoint.host
-    if isinstance(outcome, httpx.LocalProtocolError):
-        return ValueError(f"invalid request: {outcome}")
     if isinstance(outcome, UntrustedServer):
         return ActaError(f"{host} is not trusted ({outcome}); set SSL_CERT_FILE to its CA")
     if isinstance(outcome, UnusableBinary):
         return ActaError(str(outcome))
     if isinstance(outcome, LocalTimeout):
         return Unavailable(str(outcome))
-    if isinstance(outcome, httpx.TransportError):
-        server = host if endpoint.private else f"`orchestrator serve` at {host}"
+    if isinstance(outcome, TransportError):
+        server = host if endpoint.is_private else f"`orchestrator serve` at {host}"
         return Unavailable(f"no response from {server}: {outcome!r}")
     if (status := outcome.status_code) == 407:
         return ApiError(

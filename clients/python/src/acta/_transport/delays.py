@@ -5,18 +5,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 
-import httpx
+from .._model.exchange import LocalTimeout, TransportError
 
 # The seconds between two checks that an event loop is running.
 _TICK = 0.1
-
-
-class LocalTimeout(httpx.TransportError):
-    """An attempt has run out of time while it was not waiting for the server."""
-
-    def __init__(self, message: str, is_unsent: bool) -> None:
-        super().__init__(message)
-        self.is_unsent = is_unsent
 
 
 class LoopWatch:
@@ -71,21 +63,14 @@ class Delays:
         with suppress(ValueError):
             _current.reset(self._token)
 
-    def explain(self, timeout: httpx.TimeoutException) -> httpx.TransportError:
+    def explain(self, timeout: TransportError) -> TransportError:
         """The error to report in place of `timeout`."""
         error = self.interruption or timeout
         elapsed, blocked = self._watch.loop.time() - self._start, self._watch.blocked - self._blocked_before
         if blocked <= elapsed / 2:
             return error
         message = f"this process's event loop was blocked for {blocked:.1f} of {elapsed:.1f} seconds"
-        return LocalTimeout(message, is_unsent(error))
-
-
-def is_unsent(error: httpx.TransportError) -> bool:
-    """Whether the server cannot have received the request."""
-    if isinstance(error, LocalTimeout):
-        return error.is_unsent
-    return isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
+        return LocalTimeout(message, error.is_unsent)
 
 
 _current: ContextVar[Delays] = ContextVar("acta.delays")

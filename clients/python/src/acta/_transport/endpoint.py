@@ -48,6 +48,10 @@ class Endpoint:
         self.url, self._url, self.local = PRIVATE_URL, httpx.URL(PRIVATE_URL), None
 
     @property
+    def is_private(self) -> bool:
+        return self._find_private is not None
+
+    @property
     def private(self) -> PrivateServer | None:
         if self._find_private:
             self._private = self._find_private(self.outboxes)  # A server ends once nothing refers to it.

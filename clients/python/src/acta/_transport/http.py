@@ -6,9 +6,8 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, TypeVar, cast
 from weakref import WeakSet
 
-import httpx
-
 from .._model.errors import ApiError
+from .._model.exchange import Response, TransportError
 from .._model.request import LONG_PATIENCE, Listing, Local, Operation, Pause, Request
 from .._runtime.contact import expecting_answer
 from .._runtime.loops import loops
@@ -18,7 +17,6 @@ from .._sharing.lines import Sharing
 from .attempts import Attempts
 from .connections import Connections
 from .endpoint import Endpoint
-from .transfers import is_file
 from .trust import Verify
 
 T = TypeVar("T")
@@ -132,7 +130,7 @@ class Http:
         headers: dict[str, str] | None = None,
         timeout: float = LONG_PATIENCE,
         retry_while: Callable[[], bool] = lambda: False,
-    ) -> httpx.Response:
+    ) -> Response:
         """Make a robot's request, which has no deadline. `timeout` is how long the server may be silent."""
         return self._perform(self._attempts(Request(method, path, body, params, headers or {}, timeout), retry_while))
 
@@ -141,35 +139,36 @@ class Http:
             return Attempts.of_robot(self.endpoint, request, retry_while)
         return Attempts.of_call(self.endpoint, request, self.retry_for, self.timeout)
 
-    def _perform(self, attempts: Attempts) -> httpx.Response:
+    def _perform(self, attempts: Attempts) -> Response:
+        outcome: Response | TransportError
         while True:
             try:
                 with expecting_answer(attempts.usual_delay) as contact:
-                    outcome: httpx.Response | httpx.TransportError = self.connections.request(**attempts.next())
-            except httpx.TransportError as error:
+                    outcome = self.connections.request(attempts.next(), self.endpoint.ledger_ids)
+            except TransportError as error:
                 outcome = error
-            if isinstance(verdict := attempts.judge(outcome), httpx.Response):
+            if isinstance(verdict := attempts.judge(outcome), Response):
                 return verdict
             contact.note_wait(verdict)
             time.sleep(verdict)
 
-    async def _perform_async(self, attempts: Attempts) -> httpx.Response:
-        outcome: httpx.Response | httpx.TransportError
+    async def _perform_async(self, attempts: Attempts) -> Response:
+        outcome: Response | TransportError
         while True:
             try:
                 with expecting_answer(attempts.usual_delay) as contact:
-                    outcome = await self.connections.request_async(is_held=attempts.is_held, **attempts.next())
-            except httpx.TransportError as error:
+                    outcome = await self.connections.request_async(attempts.next(), self.endpoint.ledger_ids)
+            except TransportError as error:
                 outcome = error
-            if isinstance(verdict := attempts.judge(outcome), httpx.Response):
+            if isinstance(verdict := attempts.judge(outcome), Response):
                 return verdict
             contact.note_wait(verdict)
             await asyncio.sleep(verdict)
 
 
-def _reply(request: Request, response: httpx.Response) -> Any:
+def _reply(request: Request, response: Response) -> Any:
     return response if request.needs_headers else _json(response)
 
 
-def _json(response: httpx.Response) -> Any:
-    return None if response.status_code == 204 or is_file(response) else response.json()
+def _json(response: Response) -> Any:
+    return None if response.status_code == 204 or response.is_file else response.json()

@@ -21,11 +21,15 @@ from typing import IO, Any, NamedTuple, cast
 
 from .._runtime.logger import logger
 from .._runtime.process import at_fork
+from .._version import __version__
 from .mark import unmarked
 
 HOW_TO_INSTALL = (
     "install the wheel acta-orchestrator of this client's release, put `orchestrator` on the PATH, "
     "or set ACTA_ORCHESTRATOR to it"
+)
+EARLIER_RELEASE = (
+    f"cannot be a private server, so it is of an earlier release than this client ({__version__}); {HOW_TO_INSTALL}"
 )
 
 _LEVELS = {"error": logging.ERROR, "warn": logging.WARNING, "info": logging.INFO, "debug": logging.DEBUG}

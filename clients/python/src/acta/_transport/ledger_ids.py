@@ -1,8 +1,8 @@
 """Names the ledger that a client has used in each of its requests, so that a server with another one refuses them."""
 
-import httpx
+from .._model.exchange import Response
 
-_HEADER = "Acta-Ledger"
+_HEADER = "acta-ledger"
 
 
 class LedgerIds:
@@ -14,10 +14,10 @@ class LedgerIds:
     def get(self, place: str) -> str | None:
         return self._ids.get(place) or of_worker._ids.get(place)
 
-    def headers(self, place: str) -> dict[str, str]:
-        return {_HEADER: self.get(place) or "unknown"}
+    def named_in(self, headers: dict[str, str], place: str) -> dict[str, str]:
+        return {**headers, _HEADER: self.get(place) or "unknown"}
 
-    def note(self, place: str, response: httpx.Response) -> httpx.Response:
+    def note(self, place: str, response: Response) -> Response:
         if place not in self._ids:
             self.learn(place, response.headers.get(_HEADER))
         return response

@@ -5,8 +5,7 @@ import threading
 from contextlib import suppress
 from multiprocessing.connection import Connection
 
-import httpx
-
+from .._model.exchange import ConnectError, TransportError
 from .launcher import Address
 from .private import PrivateServer
 
@@ -20,7 +19,7 @@ def lend(server: PrivateServer) -> Connection:
                 timeout = ours.recv()
                 try:
                     ours.send(server.address(timeout))
-                except httpx.TransportError as error:
+                except TransportError as error:
                     ours.send(str(error))
 
     ours, theirs = multiprocessing.Pipe()
@@ -29,7 +28,7 @@ def lend(server: PrivateServer) -> Connection:
 
 
 def borrow(server: PrivateServer, pipe: Connection) -> None:
-    """In the child. It asks before each request, because only the parent knows whether the server still runs."""
+    """In the child. It asks before each connection, because only the parent knows whether the server still runs."""
 
     def ask(timeout: float) -> Address:
         try:
@@ -39,7 +38,7 @@ def borrow(server: PrivateServer, pipe: Connection) -> None:
         except (EOFError, OSError):
             answer = "the worker's process has ended"
         if isinstance(answer, str):
-            raise httpx.ConnectError(answer)
+            raise ConnectError(answer)
         return answer
 
     turn = threading.Lock()

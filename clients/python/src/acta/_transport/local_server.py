@@ -2,10 +2,10 @@
 
 import ipaddress
 import os
-from contextlib import suppress
 
 import httpx
 
+from .._model.exchange import ConnectError
 from .._runtime.signs import folders, is_listening, is_private
 from .launcher import Address
 from .private import SHORTAGES
@@ -32,13 +32,6 @@ class LocalServer:
                     return Address(url, secret)
         return None
 
-    def has_other_secret(self, refused: httpx.Request) -> bool:
-        """Whether the server has started or ended since this request was made."""
-        with suppress(httpx.ConnectError):
-            address = self.address()
-            return bool(refused.headers.get("authorization") != (address and f"Bearer {address.token}"))
-        return True
-
 
 def _loopback_ips(host: str) -> list[_Ip]:
     if host.rstrip(".") == "localhost":
@@ -59,5 +52,5 @@ def _live_secret(folder: str, name: str) -> str | None:
                 return file.read().decode("ascii", "ignore").strip()
     except OSError as error:
         if error.errno in SHORTAGES:  # Without the secret, the request would be refused for good.
-            raise httpx.ConnectError(f"its secret could not be read: {error}") from None
+            raise ConnectError(f"its secret could not be read: {error}") from None
     return None

@@ -1,11 +1,11 @@
 """The private server that stands behind a database URL. Each process has one for each ledger."""
 
-import asyncio
 import concurrent.futures
 import errno
 import json
 import os
 import re
+import sys
 import threading
 import weakref
 from collections.abc import Callable
@@ -13,13 +13,12 @@ from contextlib import suppress
 from hashlib import sha256
 from typing import Any, NoReturn
 
-import httpx
-
+from .._model.exchange import ConnectError, UnusableBinary
 from .._runtime.logger import logger
 from .._runtime.process import PerProcess
-from .._runtime.threads import connection_threads
 from .._version import __version__
-from .launcher import HOW_TO_INSTALL, Address, ServerProcess, find_binary
+from .channel import Channel
+from .launcher import EARLIER_RELEASE, HOW_TO_INSTALL, Address, ServerProcess, find_binary
 from .mark import mark_new_programs, own_mark
 from .relay import Outbox
 
@@ -34,13 +33,11 @@ Outboxes = tuple[Outbox, ...]
 
 _servers: "weakref.WeakValueDictionary[tuple[str, str, Outboxes], PrivateServer]" = weakref.WeakValueDictionary()
 _lock = PerProcess(threading.RLock)
+# Apart from that lock, which is held while a process starts. An event loop must not wait for that.
+_channel_lock = PerProcess(threading.RLock)
 # It outlives its clients, so that a client for each web request does not start a server each time.
 _last_used: "PrivateServer | None" = None
 _borrowed: "list[PrivateServer]" = []
-
-
-class UnusableBinary(httpx.ConnectError):
-    """There is no binary that can be a private server."""
 
 
 def is_database_url(url: object) -> bool:
@@ -68,6 +65,9 @@ class PrivateServer:
         # Set in a process that gets the address from its parent.
         self._lender: PerProcess[Callable[[float], Address] | None] = PerProcess(lambda: None)
         self._told: PerProcess[set[bytes]] = PerProcess(set)
+        self._channel: PerProcess[Channel | None] = PerProcess(lambda: None)
+        # The clients that have used it, and are still open.
+        self._users: PerProcess[weakref.WeakSet[object]] = PerProcess(weakref.WeakSet)
         # Not at exit, when workers still have jobs to give back.
         weakref.finalize(self, _let_go, self._process).atexit = False
 
@@ -91,17 +91,38 @@ class PrivateServer:
         try:
             return process.started.result(timeout) or _refuse(process)
         except concurrent.futures.TimeoutError:
-            raise httpx.ConnectTimeout("it is still starting") from None
+            raise ConnectError("it is still starting") from None
 
-    async def address_async(self, timeout: float) -> Address:
-        if lender := self._lender.get():
-            return await connection_threads.run(lambda: lender(timeout))
-        process = self._live_process()
-        if not process.started.done():
-            await asyncio.wait([asyncio.wrap_future(process.started)], timeout=timeout)
-        if not process.started.done():
-            raise httpx.ConnectTimeout("it is still starting")
-        return process.started.result() or _refuse(process)
+    def channel(self) -> Channel | None:
+        """None if the caller cannot use one now, and must make an HTTP request."""
+        if sys.is_finalizing():  # Its thread no longer runs.
+            return None
+        channel = self._channel.get()
+        # A busy channel soon hears of the server's end. Before a lone call, it is worth asking the system.
+        if channel and channel.is_usable and (channel.calls or self.current_run):
+            return None if channel.is_interrupted else channel
+        with _channel_lock.get():
+            if self._channel.get() is channel:
+                if channel:
+                    channel.close()
+                try:
+                    # Through a proxy, so that its thread does not keep this server from ending.
+                    server = weakref.proxy(self)
+                    self._channel.set(Channel(lambda limit: server.address(limit), lambda at: server._replace_hung(at)))
+                except (OSError, RuntimeError):  # The process has no room for it, or is exiting.
+                    return None
+            return self._channel.get()
+
+    def add_user(self, user: object) -> None:
+        global _last_used
+        _last_used = self
+        self._users.get().add(user)
+
+    def remove_user(self, user: object) -> None:
+        """The last one closes the channel, after which the server closes its connections to the database."""
+        (users := self._users.get()).discard(user)
+        if not users and (channel := self._channel.get()):
+            channel.close()
 
     def borrow(self, lender: Callable[[float], Address]) -> None:
         """In a child process: get the address from the parent, for as long as the child lives."""
@@ -114,7 +135,7 @@ class PrivateServer:
     def tell(self, line: bytes) -> None:
         """Write to its standard input, and to that of each replacement. The next request reports a failure to start."""
         if not self._lender.get():
-            with _lock.get(), suppress(httpx.ConnectError):
+            with _lock.get(), suppress(ConnectError):
                 self._live_process().send(line)
                 self._told.get().add(line)
 
@@ -131,6 +152,13 @@ class PrivateServer:
         """The next request starts it again."""
         if process := self._process.get():
             process.kill()
+
+    def _replace_hung(self, address: Address) -> None:
+        """An isolated handler leaves that to its worker, whose heartbeats meet the same silence."""
+        process = self._process.get()
+        if process and process.started.done() and process.started.result() is address:
+            process.kill()
+            _log_death("has stopped answering, and was killed")
 
     def _live_process(self) -> ServerProcess:
         global _last_used
@@ -158,20 +186,17 @@ def _start() -> ServerProcess:
         return ServerProcess([binary, "private-server"], on_death=_log_death)
     except OSError as error:
         if isinstance(error, BlockingIOError) or error.errno in SHORTAGES:
-            raise httpx.ConnectError(f"it could not be started: {error}") from None
+            raise ConnectError(f"it could not be started: {error}") from None
         raise UnusableBinary(f"{binary} cannot run here ({error.strerror}); {HOW_TO_INSTALL}") from None
 
 
 def _refuse(process: ServerProcess) -> NoReturn:
     """For a process that has ended without an address."""
     if process.status == _USAGE_ERROR:
-        raise UnusableBinary(
-            f"{process.program} cannot be a private server, so it is of an earlier release than this client "
-            f"({__version__}); {HOW_TO_INSTALL}"
-        )
+        raise UnusableBinary(f"{process.program} {EARLIER_RELEASE}")
     if process.status and process.status > 0:
         raise UnusableBinary(f"{process.program} {process.ending}: {' '.join(process.output)}")
-    raise httpx.ConnectError(f"it {process.ending} as it started")
+    raise ConnectError(f"it {process.ending} as it started")
 
 
 def _log_death(how: str) -> None:

@@ -12,8 +12,6 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, Literal, Protocol, TypeVar
 
-import httpx
-
 from .._hooks.middleware import Chain
 from .._model.errors import (
     ActaError,
@@ -29,6 +27,7 @@ from .._model.errors import (
     UnsavableResult,
     ungroup,
 )
+from .._model.exchange import Response
 from .._model.job import Job
 from .._model.json import UNENCODABLE
 from .._model.request import Operation
@@ -74,7 +73,7 @@ class Holder(Protocol):
     is_closed: bool
 
     def get(self, path: str, params: dict[str, Any] | None = None) -> Any: ...
-    def post(self, path: str, body: dict[str, Any], **options: Any) -> httpx.Response: ...
+    def post(self, path: str, body: dict[str, Any], **options: Any) -> Response: ...
     def run(self, operation: Operation[T], attempt: Attempt, outlasts_timeout: bool = False) -> T: ...
     def renew(self, attempts: list[Attempt]) -> None: ...
     def settle(self, attempts: list[Attempt]) -> list[Attempt]: ...
@@ -483,7 +482,7 @@ class Attempt(Job):
             self._require_lease()
             raise
 
-    def report(self, kind: str, headers: dict[str, str] | None = None, /, **body: Any) -> httpx.Response:
+    def report(self, kind: str, headers: dict[str, str] | None = None, /, **body: Any) -> Response:
         self.holder.owner.require(self.id)
         try:
             with self.contact.as_current():

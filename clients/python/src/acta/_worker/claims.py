@@ -5,12 +5,10 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
-from email.utils import parsedate_to_datetime
 from typing import Any, TypeVar
 
-import httpx
-
 from .._model.errors import Unavailable
+from .._model.exchange import Response
 from .._model.wire import fields
 from .._runtime.clock import monotonic
 from .verdict import Explain
@@ -46,14 +44,13 @@ class Claim:
         self._repeated = True
         return self.retry_while()
 
-    def age(self, claimed_at: datetime, response: httpx.Response) -> float:
+    def age(self, claimed_at: datetime, response: Response) -> float:
         """An upper bound on the seconds between an item's claim and the repeat that renewed its lease."""
         if not self._repeated:
             return 0.0
         age = monotonic() - self.first_sent
-        with suppress(KeyError, TypeError, ValueError):
-            # The header is rounded down to a second.
-            age = min(age, (parsedate_to_datetime(response.headers["date"]) - claimed_at).total_seconds() + 1)
+        with suppress(KeyError, ValueError):
+            age = min(age, response.latest_time() - claimed_at.timestamp())
         return max(age, 0.0)
 
 

@@ -10,11 +10,10 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import Any, TypeVar, cast
 
-import httpx
-
 from .._hooks.middleware import Chain
 from .._hooks.tracing import Untraced
 from .._model.errors import ActaError, ApiError
+from .._model.exchange import Response
 from .._model.remainder import suggest
 from .._model.request import Operation
 from .._model.wire import FOREVER, Duration, bare_names, fields, parse_time
@@ -159,7 +158,7 @@ class QueueWorker:
 
         return self.http.run(operation, lambda: not self.is_closed and is_wanted())
 
-    def post(self, path: str, body: dict[str, Any], **options: Any) -> httpx.Response:
+    def post(self, path: str, body: dict[str, Any], **options: Any) -> Response:
         """By default, retry until the queue worker closes: an outage must not fail an item or discard its result."""
         options.setdefault("retry_while", lambda: not self.is_closed)
         if path.startswith("/jobs/"):
@@ -211,7 +210,7 @@ class QueueWorker:
         verdict, self._verdict = self._verdict, Verdict()
         return verdict
 
-    def post_claim(self, path: str, body: dict[str, Any], claim: Claim, **options: Any) -> httpx.Response:
+    def post_claim(self, path: str, body: dict[str, Any], claim: Claim, **options: Any) -> Response:
         if path.endswith("/claim"):
             body = {**body, "protocol": _PROTOCOL}
         self.life.await_first_look()
@@ -220,7 +219,7 @@ class QueueWorker:
         with Untraced():
             return self.post(path, body, headers=headers, retry_while=claim.should_retry, **options)
 
-    def accept(self, claim: Claim, reply: dict[str, Any], response: httpx.Response) -> list[Attempt]:
+    def accept(self, claim: Claim, reply: dict[str, Any], response: Response) -> list[Attempt]:
         """Take charge of the items in a claim's reply, and return those that this robot can run."""
         attempts = [
             Attempt(self, raw, claim.age(parse_time(raw["claimedAt"]), response)) for raw in reply.get("items", [])
@@ -374,7 +373,7 @@ class QueueWorker:
             if self._reporter:
                 self._reporter.join()
             self.renew([])
-        except (ActaError, RuntimeError) as error:  # httpx raises RuntimeError once the client is closed.
+        except (ActaError, RuntimeError) as error:  # A closed client raises RuntimeError.
             logger.debug("could not sign off: %s", error)
         self.life.leave(leaves_jobs=bool(self._attempts))
         if self._attempts:
@@ -510,7 +509,7 @@ class QueueWorker:
                 self._reporter = reporter
 
     def _try_settle(self, attempts: list[Attempt]) -> None:
-        with suppress(ActaError, RuntimeError):  # httpx raises RuntimeError once the client is closed.
+        with suppress(ActaError, RuntimeError):  # A closed client raises RuntimeError.
             self.settle(attempts[:MAX_PER_REQUEST], timeout=RECOVERY_TIMEOUT, retry_while=lambda: False)
 
 
