@@ -40,7 +40,7 @@ export interface ClientOptions {
    *
    * With `sqlite:FILE`, `file:FOLDER` or `postgres://…`, the first request starts a private server. That is an
    * `orchestrator` process which only this process can use, and which ends with it. It creates or migrates the ledger,
-   * and is replaced if it dies. All clients of one ledger share it, and it needs no `token` or `ca`. A relative path
+   * and is replaced if it dies or hangs. All clients of one ledger share it, and it needs no `token` or `ca`. A relative path
    * starts at the working directory in which the client was created.
    *
    * PostgreSQL's TLS options and `PGSSLMODE` mean what they do for the package pg. So `sslmode=require` and `ssl=true`
@@ -374,7 +374,12 @@ export class Client {
     return this.#read(`${jobPath(job)}/graph`, options);
   }
 
-  /** Closes the idle connections, for tools that look for open handles. The client stays usable, and a private server keeps running. */
+  /**
+   * Closes the idle connections. The client stays usable, and calls in progress go on.
+   *
+   * Once a thread has closed each client that has used a private server, that server closes its connections to
+   * PostgreSQL, so a test can drop the database. The server keeps running.
+   */
   close(): void {
     this.#http.transport.close();
   }

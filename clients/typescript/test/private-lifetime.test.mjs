@@ -1,6 +1,8 @@
 // Signals and deaths, of a private server and of the process that has started it.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { connect, postgresDatabase } from "./databases.mjs";
 import { application } from "./private.mjs";
 import { eventually, test } from "./support.mjs";
 
@@ -86,6 +88,164 @@ test("the job of a killed parent is ready again, without another worker", async 
   await isOver();
   // A lost run is counted, but is free, so the job runs again although it has only one attempt.
   assert.deepEqual(await job(), [["ready", 1]]);
+});
+
+const HUNG = "logged: the private server has died (killed, because it had hung); the next request starts another";
+/** The client's ticks come sooner, and each still counts for its usual time. */
+const QUICK_TICKS = `
+  import { createRequire } from "node:module";
+  const timers = createRequire(process.cwd() + "/")("./dist/timers.js");
+  let ticks = 0;
+  timers.setInterval = (tick, ms) => setInterval(() => (ticks++, tick()), ms / 5);`;
+
+/** A program that has used its child, and goes on with `source` once that is stopped. */
+async function withStoppedChild(context, source) {
+  const app = application(context);
+  const script = app.run(`${QUICK_TICKS} await queue.enqueue(0); console.log("used"); await told(); ${source}`);
+  await script.prints("used");
+  const [{ pid }] = app.servers();
+  process.kill(pid, "SIGSTOP");
+  script.tell();
+  return { ...app, script, pid };
+}
+
+test("a hung child is replaced, and the call that has waited for it applies once", async (context) => {
+  const { script, jobs, isOver } = await withStoppedChild(context, "await queue.enqueue(1);");
+  assert.deepEqual([await script.ended, (await jobs()).length], [[0, null], 2]);
+  assert.ok(script.stderr.includes(HUNG), script.stderr);
+  await isOver();
+});
+
+for (const [who, source] of Object.entries({
+  "a worker": "await client.worker(queue).handle(() => {}).run({ untilIdle: true });",
+  "an upload": 'await queue.enqueue(1, { attachments: [{ name: "a", data: Buffer.from("1") }] });',
+  "impatient callers": "while (!(await client.schedules({ timeout: 300 }).catch(() => client.close())));",
+})) {
+  test(`a hung child is replaced for ${who}`, { full }, async (context) => {
+    const { script } = await withStoppedChild(context, source);
+    assert.deepEqual(await script.ended, [0, null], script.stderr);
+    assert.ok(script.stderr.includes(HUNG), script.stderr);
+  });
+}
+
+test("the time in which a client cannot run does not count against its child", { full }, async (context) => {
+  const { script, pid } = await withStoppedChild(
+    context,
+    `const added = queue.enqueue(1);
+    // The ping has been sent by then.
+    for (const before = ticks; ticks < before + 14; ) await new Promise((resume) => setTimeout(resume, 5));
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 14_000);
+    for (const before = ticks; ticks < before + 2; ) await new Promise((resume) => setTimeout(resume, 5));
+    console.log("unblocked");
+    await added;`,
+  );
+  await script.prints("unblocked");
+  process.kill(pid, "SIGCONT");
+  assert.deepEqual([await script.ended, script.stderr], [[0, null], ""]);
+});
+
+test("a child that answers its pings is kept, however long a call takes", { full }, async (context) => {
+  const script = application(context).run(`${QUICK_TICKS}
+    const stop = new AbortController();
+    const result = client.result(await queue.enqueue(), { signal: stop.signal }).catch(() => undefined);
+    while (ticks < 70) await new Promise((resume) => setTimeout(resume, 20));
+    stop.abort();
+    await result;`);
+  assert.deepEqual([await script.ended, script.stderr], [[0, null], ""]);
+});
+
+test("a child that hangs as it starts is replaced", { full }, async (context) => {
+  const { run, folder, jobs } = application(context);
+  const script = run(`${QUICK_TICKS}
+    import { writeFileSync } from "node:fs";
+    const lines = ["#!/bin/sh", '[ -e "$0.ran" ] || { : > "$0.ran"; kill -STOP $$; }', 'exec "$BINARY" "$@"'];
+    writeFileSync("${folder}/slow", lines.join("\\n"), { mode: 0o755 });
+    Object.assign(process.env, { BINARY: process.env.ACTA_ORCHESTRATOR, ACTA_ORCHESTRATOR: "${folder}/slow" });
+    await queue.enqueue();`);
+  assert.deepEqual([await script.ended, (await jobs()).length], [[0, null], 1]);
+  assert.match(script.stderr, /did not start: killed, because it had hung/);
+});
+
+test("once its last client is closed, the database can be dropped, and the child serves the next", async (context) => {
+  const url = await postgresDatabase(context);
+  const name = new URL(url).pathname.slice(1);
+  const admin = await connect(context, process.env.ACTA_TEST_POSTGRES);
+  const { run, servers } = application(context, url);
+  const script = run(`
+    import { subscribe } from "node:diagnostics_channel";
+    const sockets = [];
+    subscribe("net.client.socket", ({ socket }) => sockets.push(socket));
+    const other = new Client();
+    await Promise.all([queue.enqueue(), other.schedules()]);
+    other.close();
+    other.close();
+    console.log("open:", !sockets[0].destroyed);
+    await client.worker(queue).handle(() => {}).run({ untilIdle: true });
+    const last = queue.enqueue();
+    client.close();
+    await last;
+    console.log("closed");
+    await told();
+    console.log("found:", (await Array.fromAsync(other.queue("plain/work").find())).length);
+    await once(process.stdin.ref(), "data");`);
+  await script.prints("closed");
+  const before = servers();
+  // Like a drop, it fails after 5 s if the database has a session. An idle one would last for 10 s.
+  await admin.query(`ALTER DATABASE ${name} RENAME TO ${name}_unused`);
+  await admin.query(`ALTER DATABASE ${name}_unused RENAME TO ${name}`);
+  script.tell();
+  await script.prints("found");
+  assert.deepEqual([script.stdout, script.stderr, servers()], ["open: true\nclosed\nfound: 2\n", "", before]);
+});
+
+/** A program that runs `source` in a worker thread, which has its own `queue`. */
+const inThread = (source) => `
+  import { Worker } from "node:worker_threads";
+  const thread = new Worker(
+    \`import { parentPort } from "node:worker_threads";
+    import { Client } from "acta-client";
+    const queue = new Client({ logger: { warn: console.log } }).queue("plain/work");
+    ${source}\`,
+    { eval: true },
+  );`;
+
+for (const [ending, source, end] of [
+  ["ends", "", 'await once(thread, "exit");'],
+  [
+    "is terminated",
+    "parentPort.postMessage(0); setInterval(() => {}, 1000);",
+    'await once(thread, "message"); await thread.terminate();',
+  ],
+]) {
+  test(`a worker thread that ${ending} leaves no process, and no zombie`, async (context) => {
+    const { run, processes, jobs } = application(context);
+    const script = run(`${inThread(`await queue.enqueue(); ${source}`)} ${end} console.log("ended"); await told();`);
+    await script.prints("ended");
+    await eventually(() => processes().length === 1);
+    const { pid } = script.child;
+    assert.deepEqual([readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"), (await jobs()).length], ["", 1]);
+  });
+}
+
+test("a worker thread replaces a child that dies or hangs, and names a missing binary", { full }, async (context) => {
+  const { run, servers } = application(context);
+  const script = run(`${inThread(`${QUICK_TICKS}
+    const binary = process.env.ACTA_ORCHESTRATOR;
+    process.env.ACTA_ORCHESTRATOR = "/absent/orchestrator";
+    await queue.enqueue().catch((error) => console.log(String(error)));
+    process.env.ACTA_ORCHESTRATOR = binary;
+    parentPort.on("message", (n) => queue.enqueue().then(() => console.log("added", n)));`)}
+    let count = 0;
+    process.stdin.on("data", () => thread.postMessage(++count));`);
+  for (const [index, signal] of ["SIGKILL", "SIGSTOP", "SIGCONT"].entries()) {
+    script.tell();
+    await script.prints(`added ${index + 1}`);
+    process.kill(servers()[0].pid, signal);
+  }
+  assert.match(
+    script.stdout,
+    /^ActaError: .*absent.*; set ACTA_ORCHESTRATOR[^]*killed by signal 9[^]*because it had hung/,
+  );
 });
 
 const SERVERS = {

@@ -12,7 +12,8 @@ import { callFrame, cancelFrame } from "./frames.js";
 /** What only the thread that has started the child knows. */
 export interface Owner {
   /** Names the binary, and says how to get the right one. */
-  tooOld?: string | undefined;
+  tooOld: string;
+  onHang(): void;
 }
 
 interface Call {
@@ -26,13 +27,20 @@ interface Call {
   forgetAbort(): void;
 }
 
+export const PING: Exchange = { method: "GET", path: "/private/ping" };
+
 const TICK_MS = 250;
+// A slow ledger or a long poll is silent too, so only a ping without an answer shows a hang.
+const PING_AFTER_MS = 3000;
+const HUNG_AFTER_MS = PING_AFTER_MS + 10_000;
+// No call has it, so its answer is dropped.
+const PING_NUMBER = 0;
 // The frames of one tick are joined up to this length. All of them might not fit into one string.
 const MAX_WRITE_CHARACTERS = 1024 * 1024;
 
 export class Channel {
   readonly #address: Address;
-  readonly #owner: Owner;
+  readonly #owner: Owner | undefined;
   /** The calls that wait for an answer. Only they keep the process alive. */
   readonly #calls = new Map<number, Call>();
   #unsent: Call[] = [];
@@ -44,8 +52,10 @@ export class Channel {
   #ticker: NodeJS.Timeout | undefined;
   /** It counts ticks, and so stands still while this thread is blocked, frozen or asleep, and could read no answer. */
   #nowMs = 0;
+  /** For how long the server has owed an answer and sent nothing. It outlasts callers that give up sooner. */
+  #silentMs: number | undefined;
 
-  constructor(address: Address, owner: Owner) {
+  constructor(address: Address, owner: Owner | undefined) {
     this.#address = address;
     this.#owner = owner;
   }
@@ -57,6 +67,7 @@ export class Channel {
       const socket = (this.#socket ??= this.#connect());
       this.#ticker ??= outsideCalls(() => setInterval(() => this.#tick(), TICK_MS).unref());
       this.#closesWhenIdle = false;
+      this.#silentMs ??= 0;
       const call: Call = {
         number: ++this.#lastNumber,
         exchange,
@@ -87,7 +98,7 @@ export class Channel {
           this.#isOpen = true;
           this.#flush();
         },
-        onBytes: () => undefined,
+        onBytes: () => (this.#silentMs = undefined),
         onAnswer: (number, response) => {
           // An answer may cross its cancel.
           const call = this.#calls.get(number);
@@ -134,12 +145,13 @@ export class Channel {
     this.#cancel(call);
     const error =
       cause === NO_UPGRADE
-        ? new ActaError(this.#owner.tooOld ?? `${PRIVATE_HOST} is of an earlier release than this client`)
+        ? new ActaError(this.#owner?.tooOld ?? `${PRIVATE_HOST} is of an earlier release than this client`)
         : new UnavailableError(`no response from ${PRIVATE_HOST} (${cause})`);
     call.resolve({ error, why: call.isSent ? "unknown" : "unsent" });
   }
 
   #failAll(cause: string): void {
+    this.#silentMs = undefined;
     this.#disconnect();
     for (const call of this.#calls.values()) this.#fail(call, cause);
   }
@@ -154,8 +166,17 @@ export class Channel {
   #tick(): void {
     this.#nowMs += TICK_MS;
     for (const call of this.#calls.values()) if (call.deadlineMs <= this.#nowMs) this.#fail(call, "timed out");
-    if (this.#calls.size > 0) return;
+    if (this.#socket && (this.#calls.size > 0 || this.#silentMs !== undefined)) return this.#noteSilence();
     clearInterval(this.#ticker);
     this.#ticker = undefined;
+  }
+
+  /** Until the channel is open, the request for it stands for the ping. */
+  #noteSilence(): void {
+    this.#silentMs = (this.#silentMs ?? 0) + TICK_MS;
+    if (this.#silentMs === PING_AFTER_MS && this.#isOpen) this.#socket?.write(callFrame(PING_NUMBER, PING));
+    if (this.#silentMs < HUNG_AFTER_MS) return;
+    this.#owner?.onHang();
+    this.#failAll("it has hung");
   }
 }

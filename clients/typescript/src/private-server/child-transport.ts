@@ -1,16 +1,14 @@
 // The way from one thread to a private server that is running.
 
 import { HttpTransport } from "../http-transport.js";
-import type { Address, Exchange, Transport } from "../transport.js";
-import { Channel, type Owner } from "./channel.js";
-
-const PING: Exchange = { method: "GET", path: "/private/ping" };
+import type { Address, Transport } from "../transport.js";
+import { Channel, type Owner, PING } from "./channel.js";
 
 /** Calls take the channel. Files take HTTP, on connections of their own, so that they hold up nothing. */
 export class ChildTransport extends HttpTransport {
   readonly #channel: Channel;
 
-  constructor(address: Address, owner: Owner = {}) {
+  constructor(address: Address, owner?: Owner) {
     super(address, { warn: () => undefined });
     this.#channel = new Channel(address, owner);
   }
@@ -22,11 +20,12 @@ export class ChildTransport extends HttpTransport {
 
   override exchange(...all: Parameters<Transport["exchange"]>): ReturnType<Transport["exchange"]> {
     const [exchange, signal] = all;
-    if (exchange.upload || exchange.receive) return super.exchange(...all);
-    if (!exchange.unrepeatable) return this.#channel.call(exchange, signal);
-    // The child may have died unnoticed. A call that was written to its channel would then be in doubt.
-    return this.#channel
-      .call(PING, signal)
-      .then((pong) => ("status" in pong ? this.#channel.call(exchange, signal) : { error: pong.error, why: "unsent" }));
+    const isFile = Boolean(exchange.upload ?? exchange.receive);
+    if (!isFile && !exchange.unrepeatable) return this.#channel.call(exchange, signal);
+    // Only the channel finds a child that has hung. If it has died unnoticed, a call on the channel would be in doubt.
+    return this.#channel.call(PING, signal).then((pong) => {
+      if (!("status" in pong)) return { error: pong.error, why: "unsent" };
+      return isFile ? super.exchange(...all) : this.#channel.call(exchange, signal);
+    });
   }
 }

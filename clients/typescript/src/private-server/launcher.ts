@@ -1,9 +1,10 @@
 // Runs `orchestrator` as a child that ends with this process, for a private server and for the test kit.
 
-import { type ChildProcess, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
+import type { Readable } from "node:stream";
 import { messageOf } from "../thrown.js";
 import type { Binary } from "./binary.js";
+import { type Started, startProcess } from "./process.js";
 
 export interface LaunchOptions {
   cwd?: string;
@@ -43,8 +44,8 @@ interface Handle {
 
 const KEPT_CHARACTERS = 4000;
 const USAGE_CODE = 2;
-// The command of the npm package exits with this code if the binary is not installed.
-const MISSING_CODE = 127;
+// A shell exits with these codes if it cannot run the binary, and so does the command of the npm package.
+const MISSING_CODES: unknown[] = [126, 127];
 const MISSING_ERRORS: unknown[] = ["ENOENT", "ENOTDIR", "EACCES", "ENOEXEC", "EINVAL", "ERR_ACCESS_DENIED"];
 
 /** Nothing of it keeps this process alive, so a caller that waits for `started` needs a timer of its own. */
@@ -53,32 +54,37 @@ export class Launched {
   readonly #options: LaunchOptions;
   readonly #ended: Promise<Ended>;
   readonly #ready = Promise.withResolvers<Ready>();
-  #process: ChildProcess | undefined;
+  #process: Started | undefined;
   #isReady = false;
-  #hasExited = false;
+  /** How it has ended. */
+  #exit: { code: number | null; cause: string } | undefined;
+  #whyKilled: string | undefined;
   #output = "";
 
   constructor(binary: Binary, args: readonly string[], options: LaunchOptions) {
     this.#options = options;
-    this.#ended = this.#run(binary.path, args).catch((error: NodeJS.ErrnoException): Ended => {
-      if (!MISSING_ERRORS.includes(error.code)) return { kind: "other", why: messageOf(error) };
-      return { kind: "missing", why: `${messageOf(error)}; ${binary.advice}` };
-    });
+    const ended = this.#run(binary.path, args).catch((error: NodeJS.ErrnoException): Ended => ({
+      kind: MISSING_ERRORS.includes(error.code) ? "missing" : "other",
+      why: messageOf(error),
+    }));
+    this.#ended = ended.then(({ kind, why }) => ({ kind, why: kind === "missing" ? `${why}; ${binary.advice}` : why }));
     this.started = Promise.race([this.#ready.promise, this.#ended]);
   }
 
   /** Closes its standard input. It then reports the deaths of the workers that it has served, and exits. */
   release(): void {
-    this.#process?.stdin?.destroy();
+    this.#process?.stdin.destroy();
   }
 
   /** Writes a line to its standard input at once. */
   tell(line: string): void {
-    this.#process?.stdin?.write(`${line}\n`);
+    this.#process?.stdin.write(`${line}\n`);
   }
 
-  kill(): void {
-    if (this.#process?.pid !== undefined) this.#process.kill("SIGKILL");
+  /** `why` replaces the signal as the cause of its end. */
+  kill(why?: string): void {
+    this.#whyKilled ??= why;
+    this.#process?.kill();
   }
 
   /** Kills it, and waits for its end. */
@@ -91,29 +97,32 @@ export class Launched {
   /** Rejects if there is no process. */
   #run(path: string, args: readonly string[]): Promise<Ended> {
     const { cwd, env, input, onDeath } = this.#options;
+    const options = {
+      cwd,
+      env: { ...process.env, ...env, ACTA_PARENT_PID: String(process.pid) },
+      // Ctrl+C must not reach it, because a stopping worker still has jobs to settle.
+      detached: true,
+      windowsHide: true,
+    };
     return new Promise((resolve, reject) => {
-      const child = spawn(path, args, {
-        cwd,
-        env: { ...process.env, ...env, ACTA_PARENT_PID: String(process.pid) },
-        // Ctrl+C must not reach it, because a stopping worker still has jobs to settle.
-        detached: true,
-        windowsHide: true,
+      const started = startProcess(path, args, options, (code, signal) => {
+        this.#exit = { code, cause: this.#whyKilled ?? (signal ? `killed by ${signal}` : `exit code ${code}`) };
+        if (this.#isReady) onDeath?.(this.#exit.cause);
       });
-      this.#process = child.on("error", reject);
+      const { child, stdin } = started;
+      child.on("error", reject);
       if (child.pid === undefined) return;
+      this.#process = started;
       for (const handle of this.#handles()) handle.unref();
       // A write fails only if the child has ended, which its exit reports.
-      child.stdin.on("error", () => undefined);
-      if (input !== undefined) child.stdin.write(`${input}\n`);
-      createInterface(child.stdout).on("line", (line) => this.#read(line));
-      createInterface(child.stderr).on("line", (line) => this.#keep(line));
-      child.on("exit", (code, signal) => {
-        this.#hasExited = true;
-        if (this.#isReady) onDeath?.(describe(code, signal));
-      });
-      child.on("close", (code, signal) => {
-        const kind = code === USAGE_CODE ? "usage" : code === MISSING_CODE ? "missing" : "other";
-        resolve({ kind, why: this.#output.trim() || describe(code, signal) });
+      stdin.on("error", () => undefined);
+      if (input !== undefined) this.tell(input);
+      createInterface(child.stdout as Readable).on("line", (line) => this.#read(line));
+      createInterface(child.stderr as Readable).on("line", (line) => this.#keep(line));
+      child.on("close", () => {
+        const { code, cause = "it has ended" } = this.#exit ?? {};
+        const kind = code === USAGE_CODE ? "usage" : MISSING_CODES.includes(code) ? "missing" : "other";
+        resolve({ kind, why: this.#output.trim() || cause });
       });
     });
   }
@@ -131,7 +140,7 @@ export class Launched {
 
   #becomeReady(ready: Ready): void {
     // The address can be read after the child's exit, when another process may have its port.
-    if (this.#isReady || this.#hasExited) return;
+    if (this.#isReady || this.#exit) return;
     this.#isReady = true;
     this.#ready.resolve(ready);
     for (const line of this.#output.split("\n")) this.#keep(line);
@@ -144,13 +153,9 @@ export class Launched {
   }
 
   #handles(): Handle[] {
-    const child = this.#process;
-    return child?.pid === undefined ? [] : ([child, child.stdin, child.stdout, child.stderr] as unknown as Handle[]);
+    const child = this.#process?.child;
+    return child ? ([child, ...child.stdio.filter(Boolean)] as unknown as Handle[]) : [];
   }
-}
-
-function describe(code: number | null, signal: NodeJS.Signals | null): string {
-  return signal ? `killed by ${signal}` : `exit code ${code}`;
 }
 
 /** The members of a JSON object that are strings. Any other line has none. */

@@ -1,11 +1,13 @@
 // The process's private server for one ledger. All clients with that ledger and the same `relay` share it, and it
-// replaces a child that dies.
+// replaces a child that dies or hangs.
 
 import { shared } from "../copies.js";
 import type { Logger } from "../logger.js";
+import { clearInterval, setInterval } from "../timers.js";
 import type { Address } from "../transport.js";
 import { VERSION } from "../version.js";
 import { type Binary, findBinary } from "./binary.js";
+import type { Owner } from "./channel.js";
 import { ChildTransport } from "./child-transport.js";
 import { outsideCalls } from "./context.js";
 import { type Ended, Launched, type LaunchOptions, type StartFailure } from "./launcher.js";
@@ -29,6 +31,9 @@ interface Registry {
   lastUsed?: PrivateServer;
 }
 
+const MAX_START_SECONDS = 60;
+const HUNG = "killed, because it had hung";
+
 const registry = shared<Registry>("privateServersWithChannels", () => ({
   servers: new Map(),
   unused: new FinalizationRegistry((child) => child.release()),
@@ -37,6 +42,8 @@ const registry = shared<Registry>("privateServersWithChannels", () => ({
 export class PrivateServer {
   /** Each hears of every change of the address. */
   readonly listeners = new Set<(address: Address | undefined) => void>();
+  /** The clients that have made a request since they were last closed. */
+  openClients = 0;
   readonly #url: string;
   readonly #folder: string;
   readonly #outboxes: Outbox[];
@@ -44,7 +51,6 @@ export class PrivateServer {
   #logger: Logger | undefined;
   readonly #lender: Lender | undefined;
   #child: Launched | undefined;
-  #binary: Binary | undefined;
   #address: Address | undefined;
   #transport: ChildTransport | undefined;
   #starting: Promise<StartFailure | undefined> | undefined;
@@ -104,7 +110,7 @@ export class PrivateServer {
   async #start(): Promise<StartFailure | undefined> {
     if (this.#address) return undefined;
     if (this.#lender) return this.#lender.start();
-    const binary = (this.#binary = findBinary());
+    const binary = findBinary();
     const { env, ...ledger }: Connecting = isPostgresUrl(this.#url) ? connectAsPg(this.#url) : { url: this.#url };
     const input = JSON.stringify({
       ...ledger,
@@ -118,9 +124,12 @@ export class PrivateServer {
     this.#child = child;
     registry.unused.unregister(this);
     registry.unused.register(this, child, this);
-    const started = await child.started;
+    const started = await awaitStart(child);
     if ("why" in started) return explain(binary, started);
-    this.#moveTo({ url: started.url, token: started.token ?? "", ca: undefined, isPrivate: true });
+    this.#moveTo(
+      { url: started.url, token: started.token ?? "", ca: undefined, isPrivate: true },
+      ownerOf(child, binary),
+    );
     return undefined;
   }
 
@@ -140,11 +149,23 @@ export class PrivateServer {
     };
   }
 
-  #moveTo(address: Address | undefined): void {
+  #moveTo(address: Address | undefined, owner?: Owner): void {
     this.#address = address;
-    this.#transport = address && new ChildTransport(address, { tooOld: this.#binary && tooOld(this.#binary) });
+    this.#transport = address && new ChildTransport(address, owner);
     for (const listener of this.listeners) listener(address);
   }
+}
+
+/** It counts the ticks of a timer, so that a frozen process does not blame its child. */
+function awaitStart(child: Launched): Launched["started"] {
+  let seconds = 0;
+  const timer = setInterval(() => ++seconds === MAX_START_SECONDS && child.kill(HUNG), 1000).unref();
+  return child.started.finally(() => clearInterval(timer));
+}
+
+/** The channel's socket keeps this in memory, so it must not refer to the server. */
+function ownerOf(child: Launched, binary: Binary): Owner {
+  return { tooOld: tooOld(binary), onHang: () => child.kill(HUNG) };
 }
 
 function tooOld({ path, advice }: Binary): string {

@@ -16,6 +16,7 @@ export class PrivateTransport implements Transport {
   readonly #url: string;
   readonly #logger: Logger;
   readonly #server: PrivateServer;
+  #isOpen = false;
 
   constructor(url: string, logger: Logger, outboxes: Outbox[]) {
     this.#url = url;
@@ -54,18 +55,28 @@ export class PrivateTransport implements Transport {
     return this.#server.transport()?.redact(text) ?? text;
   }
 
+  /** The last client closes the channel, after which the server lets go of its database. */
   close(): void {
-    this.#server.transport()?.close();
+    if (this.#isOpen) this.#server.openClients--;
+    this.#isOpen = false;
+    if (this.#server.openClients === 0) this.#server.transport()?.close();
   }
 
   exchange(...all: Parameters<Transport["exchange"]>): ReturnType<Transport["exchange"]> {
     this.#server.noteUse(this.#logger);
+    if (!this.#isOpen) this.#server.openClients++;
+    this.#isOpen = true;
     return this.#send(...all);
   }
 
   #send(...[exchange, signal, onLookup]: Parameters<Transport["exchange"]>): ReturnType<Transport["exchange"]> {
     const child = this.#server.transport();
-    if (child) return child.exchange(exchange, signal, onLookup);
+    if (child) {
+      const result = child.exchange(exchange, signal, onLookup);
+      // The client was closed while the child was starting.
+      if (this.#server.openClients === 0) child.close();
+      return result;
+    }
     return this.#awaitStart(signal, exchange.tryMs ?? TRY_MS).then((failure) =>
       failure ? toNoResponse(failure) : this.#send(exchange, signal, onLookup),
     );
