@@ -84,8 +84,8 @@ export class HttpTransport implements Transport {
   }
 
   /** A token can report only its own workers. */
-  place(): string {
-    return `${this.url().replace(/\/+$/, "")} ${this.#headers.authorization ?? ""}`;
+  place(ledger: string): string {
+    return this.#token && !this.isPrivate ? `${ledger} ${this.#token}` : ledger;
   }
 
   followAddress(listener: (address: Address) => void): () => void {

@@ -90,7 +90,7 @@ export class Http {
           scope,
         );
         if ("status" in result) {
-          this.ledger ??= result.headers[LEDGER_HEADER];
+          if (!result.isOfTest) this.ledger ??= result.headers[LEDGER_HEADER];
           retryAfterMs = Number(result.headers["retry-after"]) * 1000 || 0;
           const body = (request.answersInText && result.status === 200 ? undefined : this.#read(result)) as Body;
           this.#reported = undefined;

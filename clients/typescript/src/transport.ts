@@ -28,6 +28,8 @@ export interface RawResponse {
   headers: NodeJS.Dict<string>;
   /** `undefined` if the body went to the exchange's sink. */
   text: string | undefined;
+  /** It is from a ledger of the test kit, to which a client must not be tied. */
+  isOfTest?: boolean;
 }
 
 /** A try without a response. */
@@ -63,8 +65,8 @@ export interface Transport {
   readonly isPrivate: boolean;
   /** The client's URL. That of a database may hold a password. */
   url(): string;
-  /** The same text in all processes whose workers can report each other's deaths. */
-  place(): string;
+  /** The same text for all workers of a ledger, in any language, that can report each other's deaths. */
+  place(ledger: string): string;
   /**
    * Tells the address now, and whenever it changes. A private server has none while it is not running. Returns a
    * function that ends this.

@@ -28,7 +28,12 @@ export class PrivateTransport implements Transport {
     return this.#url;
   }
 
-  place(): string {
+  place(ledger: string): string {
+    return ledger;
+  }
+
+  /** Names the server in an isolated handler's process. */
+  key(): string {
     return this.#server.key();
   }
 

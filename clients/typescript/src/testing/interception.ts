@@ -6,7 +6,7 @@ import { HttpTransport } from "../http-transport.js";
 import { PrivateTransport } from "../private-server/transport.js";
 import { describeUrl } from "../private-server/url.js";
 import { writers } from "../transaction/writer.js";
-import { LEDGER_HEADER, type Transport } from "../transport.js";
+import type { Transport } from "../transport.js";
 import { isSameServer, ledgerAt, running, type TestLedger } from "./ledger.js";
 import { writerFor } from "./staging.js";
 import { recordInTest } from "./steps.js";
@@ -70,9 +70,9 @@ async function withTestLedger(ledger: TestLedger, send: Send, ...[request, ...re
   const { path, body } = request;
   const translated = { ...request, path: journal.withLedgerIds(path), body: body && journal.withLedgerIds(body) };
   // An application's client may outlive the test, and find the next test's ledger at the same address.
-  const response = await send({ ...translated, ledger: undefined }, ...rest);
+  const response = await send({ ...translated, ledger: "unknown" }, ...rest);
   if (!("text" in response)) return response;
-  response.headers[LEDGER_HEADER] = undefined;
+  response.isOfTest = true;
   if (response.text === undefined) return response;
   await ledger.settled();
   return { ...response, text: journal.withStandIns(response.text) };

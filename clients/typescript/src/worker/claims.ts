@@ -26,7 +26,7 @@ type Claimed = { items?: Wire<"ClaimedItem">[] | null } | undefined;
 export const PROTOCOL = "4";
 
 // A frozen server gives no error, and the next try may reach another.
-const FIRST_TRY_MS = 4000;
+export const FIRST_TRY_MS = 4000;
 
 /** One logical claim, which may be sent several times. Its key makes a repeat return the items of the first. */
 export class Claim<Fields> {

@@ -10,6 +10,7 @@ import type { SendOptions } from "./claims.js";
 import type { QueueWorker } from "./queue-worker.js";
 import type { Delivery, QueueWorkers } from "./queue-workers.js";
 import { addUp, describe, type Remainder, remainderOf } from "./remainder.js";
+import type { Siblings } from "./siblings.js";
 import { Undecryptable } from "./undecryptable.js";
 
 // A stopping worker lets its poll return, because the server may be claiming for it just then. Polls are short,
@@ -39,6 +40,7 @@ export class Intake {
   /** An outage ends the run once it has lasted for `idleMs` plus `outageMs`. */
   constructor(
     queueWorkers: QueueWorkers,
+    private readonly siblings: Siblings,
     readonly idleMs: number,
     private readonly outageMs: number,
     private readonly waitForLimits: boolean,
@@ -73,7 +75,8 @@ export class Intake {
   poll(slots: number, waitMs: number, outageMs = Infinity, explain?: Wire<"Explain">): Promise<Delivery | undefined> {
     return this.#poll(waitMs, outageMs, async (pollMs, sendOptions) => {
       await this.#queueWorkers.register(sendOptions);
-      return this.#queueWorkers.claim(slots, pollMs, sendOptions, explain);
+      await this.siblings.join(sendOptions);
+      return this.#stopped ? undefined : this.#queueWorkers.claim(slots, pollMs, sendOptions, explain);
     });
   }
 

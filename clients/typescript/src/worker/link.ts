@@ -10,6 +10,8 @@ import type { Wire } from "../wire.js";
 // An internal error that a request itself causes would otherwise hold up its job for ever.
 const MAX_TRIES_AFTER_INTERNAL_ERROR = 8;
 
+export type ReportOptions = Pick<Request, "retry" | "tryMs" | "firstTryMs">;
+
 /** What the links of one worker share. */
 interface WorkerState {
   /** Identifies this run of the worker to the ledger. */
@@ -72,7 +74,7 @@ export class Link {
 
   async send<Body>(request: Request, scope = this.#scope): Promise<Reply<Body>> {
     const reply = await this.http.send<Body>({ ...request, retry: request.retry ?? this.#retry }, scope);
-    // A starting worker may have a death to report. That must not decide whether it stops at a fault.
+    // A starting worker reports deaths first. That must not decide whether it stops at a fault.
     this.worker.hasReachedServer ||= request.path !== "/workers/deaths";
     return reply;
   }
@@ -82,11 +84,11 @@ export class Link {
     return untraced(() => this.send<Body>({ onOutage: () => undefined, ...request }, scope));
   }
 
-  /** Tells the ledger that these workers' processes have ended, and returns how many jobs it has taken back. */
-  async reportDeaths(workers: string[], options: Pick<Request, "retry" | "tryMs">): Promise<number> {
+  /** Tells the ledger that these workers' processes have ended. */
+  reportDeaths(workers: string[], options: ReportOptions, scope?: Scope): Promise<Reply<Wire<"TakenBack">>> {
     const body = JSON.stringify({ workers } satisfies Wire<"DeathsRequest">);
     const request: Request = { method: "POST", path: "/workers/deaths", body, ...options };
-    return (await this.sendUntraced<Wire<"TakenBack">>(request)).body.count;
+    return this.sendUntraced(request, scope);
   }
 
   /** Asks the server to answer this worker's long polls now. If that fails, they only take their usual time. */

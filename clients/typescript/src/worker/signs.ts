@@ -49,7 +49,7 @@ function remove(path: string): void {
   for (const file of [path, path + STREAM]) orElse(() => fs.unlinkSync(file), undefined);
 }
 
-/** The signs of the workers whose channels have the same `place`. */
+/** The signs of the workers whose transports have the same `place`. */
 export class Signs {
   #folders: string[] = [];
   #prefix = "";
@@ -62,7 +62,7 @@ export class Signs {
     private readonly own: string,
   ) {
     orElse(() => {
-      this.#prefix = `${sha256(`${machine()} ${sha256(place)}`).slice(0, 16)}-`;
+      this.#prefix = `${sha256(`${machine()} ${place}`).slice(0, 16)}-`;
       this.#folders = folders();
     }, undefined);
   }

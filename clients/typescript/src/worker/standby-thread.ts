@@ -60,7 +60,7 @@ async function reportExit({ worker, settles, done }: Exit): Promise<void> {
   await Promise.allSettled(settles.map(send));
   try {
     // The worker's last long poll may take a job that was just given back.
-    while ((await link().reportDeaths([worker], { retry: NO_RETRY })) > 0);
+    while ((await link().reportDeaths([worker], { retry: NO_RETRY })).body.count > 0);
     Atomics.store(done, 0, 1);
   } catch {
     // The main thread logs that.

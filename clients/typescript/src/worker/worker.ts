@@ -258,7 +258,8 @@ export class Worker {
     const standby = new Standby(link, this.#lease);
     const queueWorkers = new QueueWorkers(link, { ...this.parts(), concurrency, standby });
     const bareNames = bareNamesHeader(...this.#targets.map(({ givenQueue }) => givenQueue));
-    const intake = new Intake(queueWorkers, idleMs, this.#http.timeoutMs, waitForLimits, bareNames);
+    const siblings = new Siblings(link);
+    const intake = new Intake(queueWorkers, siblings, idleMs, this.#http.timeoutMs, waitForLimits, bareNames);
     const pool = new Pool(queueWorkers, intake, {
       concurrency,
       prefetch: this.#prefetch,
@@ -269,9 +270,8 @@ export class Worker {
     link.worker.pool = pool;
     const forgetSignals = this.#handleSignals ? stopOnSignal(() => pool.stop(), this.#graceMs + STOP_MS) : undefined;
     const forgetAbort = signal && onAbort(signal, () => pool.stop());
-    const siblings = new Siblings(link, this.#http.transport.place());
     const forgetExit = guardExit({ queueWorkers, intake, standby, siblings });
-    const ended = this.#runPool(pool, link, [siblings.join(), standby.start()]).finally(async () => {
+    const ended = this.#runPool(pool, link, standby).finally(async () => {
       // The signal may be raised again, but must not end a program that only the worker's thread or probes keep alive.
       if (hasReceivedSignal()) await Promise.all([standby.close(), siblings.looked]);
       this.#current = undefined;
@@ -336,8 +336,8 @@ export class Worker {
     return declareSchedule(this.#http.cipher, target, name, options, ["queue"]);
   }
 
-  async #runPool(pool: Pool, link: Link, preparations: Promise<void>[]): Promise<void> {
-    await Promise.all(preparations);
+  async #runPool(pool: Pool, link: Link, standby: Standby): Promise<void> {
+    await standby.start();
     if (!this.#health) return pool.run();
     // A graceful shutdown ends in time, however many handlers are stuck.
     const probe = new Probe(this.#health, this.#concurrency, () => (pool.isLeaving ? 0 : link.worker.stuckHandlers));

@@ -91,7 +91,7 @@ export class Child {
       this.kill();
     });
     const lent = this.#lent;
-    const answer = this.#ask({ ...order, loan: lent && { url: lent.url(), key: lent.place() } });
+    const answer = this.#ask({ ...order, loan: lent && { url: lent.url(), key: lent.key() } });
     void this.exited.then(lent?.followAddress((address) => this.#send({ kind: "serverMoved", address })));
     const report = await answer.finally(cancel);
     if (report?.kind === "ready") return;
