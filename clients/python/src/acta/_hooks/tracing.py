@@ -29,7 +29,7 @@ _NUMBERED_WORD = re.compile("[A-Za-z0-9]*[0-9][A-Za-z0-9]*")
 def trace_headers() -> dict[str, str]:
     """The current context. As a header it leaves the body unchanged, so a repeated idempotency key stays valid."""
     carrier: dict[str, str] = {}
-    if _IS_INSTALLED:
+    if _IS_INSTALLED and context.get_current():
         _PROPAGATOR.inject(carrier)
     return {"traceparent": carrier["traceparent"]} if carrier else {}
 
@@ -37,6 +37,9 @@ def trace_headers() -> dict[str, str]:
 def handle(job: Job) -> Iterator[None] | None:
     """The middleware hook of one attempt, whose span is a child of the one that enqueued the job."""
     if not _IS_INSTALLED:
+        return None
+    # Without a provider, the span would only pass a context on.
+    if not (_has_provider() or "traceparent" in job.raw or context.get_current()):
         return None
     return _process(job, _origin(job), [], {"messaging.message.id": job.id, "acta.attempt": job.attempts})
 
@@ -91,7 +94,7 @@ class Span:
 
 def step_span(name: str) -> Span:
     """Start the span of a step whose function runs."""
-    if not _IS_INSTALLED:
+    if not _has_provider():
         return Span(None)
     return Span(_STEP_TRACER.start_span(f"step {_generalized(name)}", attributes={"acta.step.name": name}))
 
@@ -117,6 +120,11 @@ class Untraced:
     def __exit__(self, *_: object) -> None:
         if _IS_INSTALLED:
             context.detach(self._token)
+
+
+def _has_provider() -> bool:
+    """Many libraries install OpenTelemetry, and even the spans that go nowhere take time."""
+    return _IS_INSTALLED and not isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider)
 
 
 def _origin(job: Job) -> "context.Context":

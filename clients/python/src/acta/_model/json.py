@@ -123,4 +123,7 @@ def encode(value: Any) -> bytes:
 
 def snapshot(value: Any) -> Any:
     """Copy a value as it will be read back."""
-    return None if value is None else json.loads(encode(value))
+    kind = type(value)
+    if value is None or kind is bool or (kind is str and value.isascii()) or (kind is int and abs(value) < 1 << 64):
+        return value
+    return json.loads(encode(value).decode())

@@ -34,7 +34,7 @@ class Download(Protocol):
     def end(self) -> None: ...
 
 
-@dataclass
+@dataclass(slots=True)
 class Request:
     method: str
     path: str

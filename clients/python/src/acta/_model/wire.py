@@ -25,6 +25,8 @@ _MILLISECOND = timedelta(milliseconds=1)
 _DURATION = re.compile(r"(?=\d)(?:(\d+)d ?)?(?:(\d+)h ?)?(?:(\d+)m(?!s) ?)?(?:(\d+)s ?)?(?:(\d+)ms)?", re.ASCII)
 _UNITS_MS = (86_400_000, 3_600_000, 60_000, 1000, 1)
 
+_UNRESERVED = re.compile(r"[A-Za-z0-9._~-]+")
+
 _KIND_OF_PREFIX = {"jobs": "jobs", "queues": "jobs", "transactions": "transactions", "plain": "plain"}
 
 
@@ -127,7 +129,7 @@ def _camel_case(name: str) -> str:
 def segment(name: str, value: str) -> str:
     if not isinstance(value, str) or value in ("", ".", ".."):
         raise ValueError(f"{value!r} is not a {name}")
-    return quote(value, safe="")
+    return value if _UNRESERVED.fullmatch(value) else quote(value, safe="")
 
 
 def new_enqueue_key() -> str:

@@ -1,7 +1,5 @@
 """Measures how long the server has kept a handler waiting."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from contextvars import ContextVar
 
 from .clock import monotonic
@@ -15,40 +13,50 @@ class Contact:
 
     def __init__(self) -> None:
         self._waited = 0.0
-        # When each request in progress was sent, and when its answer is due.
-        self._requests: dict[object, tuple[float, float]] = {}
+        self._requests: set[Expectation] = set()
 
     @property
     def waited(self) -> float:
         """The seconds spent on retries, and on requests whose answers were overdue."""
         now = monotonic()
-        return self._waited + sum(now - sent for sent, due in self._requests.copy().values() if due < now)
+        return self._waited + sum(now - each.sent for each in self._requests.copy() if each.due < now)
 
     def note_wait(self, seconds: float) -> None:
         self._waited += max(seconds, 0.001)
 
-    @contextmanager
-    def as_current(self) -> Iterator[None]:
+    def as_current(self) -> "_Current":
         """For a request of the item itself, which may come from a batch or from a thread of the handler."""
-        token = current_contact.set(self)
-        try:
-            yield
-        finally:
-            current_contact.reset(token)
+        return _Current(self)
 
 
 current_contact: ContextVar[Contact | None] = ContextVar("acta.contact", default=None)
 
 
-@contextmanager
-def expecting_answer(after: float) -> Iterator[Contact]:
-    """Around a request that a healthy server may take `after` seconds to answer."""
-    contact, request, sent = current_contact.get() or Contact(), object(), monotonic()
-    due = sent + after + _SILENCE
-    contact._requests[request] = sent, due
-    try:
-        yield contact
-    finally:
-        if due < (now := monotonic()):
-            contact.note_wait(now - sent)
-        del contact._requests[request]
+# These two are classes because `contextmanager` would cost each request several times as much.
+class _Current:
+    def __init__(self, contact: Contact) -> None:
+        self._contact = contact
+
+    def __enter__(self) -> None:
+        self._token = current_contact.set(self._contact)
+
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        current_contact.reset(self._token)
+
+
+class Expectation:
+    """Surrounds a request that a healthy server may take `after` seconds to answer."""
+
+    def __init__(self, after: float) -> None:
+        self._contact = current_contact.get() or Contact()
+        self.sent = monotonic()
+        self.due = self.sent + after + _SILENCE
+
+    def __enter__(self) -> Contact:
+        self._contact._requests.add(self)
+        return self._contact
+
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        if self.due < (now := monotonic()):
+            self._contact.note_wait(now - self.sent)
+        self._contact._requests.discard(self)

@@ -43,7 +43,7 @@ class Owner:
         return self._process != _current()
 
     def require(self, what: str) -> None:
-        if self.forked:
+        if self._process != (os.getpid(), _forks):
             raise ActaError(
                 f"{what} belongs to process {self._process[0]}, and a forked child cannot use it; "
                 "return the child's result to that process"
@@ -62,10 +62,11 @@ class PerProcess(Generic[T]):
         self._values: dict[tuple[int, int], T] = {}
 
     def get(self) -> T:
-        process = _current()
-        if process not in self._values:
-            self._values.setdefault(process, self._create())
-        return self._values[process]
+        try:
+            return self._values[os.getpid(), _forks]
+        except KeyError:
+            pass
+        return self._values.setdefault(_current(), self._create())
 
     def set(self, value: T) -> None:
         self._values[_current()] = value

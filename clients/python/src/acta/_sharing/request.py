@@ -19,7 +19,7 @@ from .._model.json import encode
 from .._model.request import Request
 from .._model.wire import bare_names, new_enqueue_key
 from .._runtime.clock import monotonic
-from .._runtime.contact import expecting_answer
+from .._runtime.contact import Expectation
 from .._runtime.logger import logger
 
 # Makes an application's request, and returns the response's JSON.
@@ -58,7 +58,7 @@ class Caller:
     @contextmanager
     def _waiting(self) -> Iterator[None]:
         start = monotonic()
-        with expecting_answer(0) as contact:
+        with Expectation(0) as contact:
             try:
                 yield
             finally:

@@ -39,20 +39,23 @@ _VERSION_FIELDS = re.compile(r"protocol|(items\[\d+\]\.)?typed")
 class Attempts:
     """Decides how long each attempt at a request may take, and whether another follows."""
 
+    _deadline = FOREVER
+    _pause = 0.05
+    _has_failed = False
+    _is_of_robot = False
+    _internal_errors = 0
+    _silences = 0
+
     def __init__(self, endpoint: Endpoint, request: Request, retry_while: Callable[[], bool]) -> None:
         self._endpoint = endpoint
         self._request = request
-        self._content = request.body if isinstance(request.body, bytes | None) else encode(request.body)
+        self._content = (
+            request.body if request.body is None or isinstance(request.body, bytes) else encode(request.body)
+        )
         self._retry_while = retry_while
         self._patience = min(request.patience + len(self._content or b"") / _BYTES_PER_SECOND, MAX_PATIENCE)
         # A slow server gets more time with each attempt, but a long outage must not delay the recovery.
         self._max_patience = min(self._patience * 3, MAX_PATIENCE)
-        self._deadline = FOREVER
-        self._pause = 0.05
-        self._has_failed = False
-        self._is_of_robot = False
-        self._internal_errors = 0
-        self._silences = 0
 
     @classmethod
     def of_robot(cls, endpoint: Endpoint, request: Request, retry_while: Callable[[], bool]) -> "Attempts":
@@ -159,8 +162,9 @@ class Attempts:
 
 
 def _is_success(response: Response) -> bool:
-    is_json = response.headers.get("content-type", "").startswith("application/json")
-    return response.status_code == 204 or (200 <= response.status_code < 300 and is_json)
+    if response.status_code == 204:
+        return True
+    return 200 <= response.status_code < 300 and response.headers.get("content-type", "").startswith("application/json")
 
 
 def _error_of(outcome: Response | TransportError, endpoint: Endpoint) -> Exception:

@@ -9,7 +9,7 @@ from weakref import WeakSet
 from .._model.errors import ApiError
 from .._model.exchange import Response, TransportError
 from .._model.request import LONG_PATIENCE, Listing, Local, Operation, Pause, Request
-from .._runtime.contact import expecting_answer
+from .._runtime.contact import Expectation
 from .._runtime.loops import loops
 from .._runtime.process import PerProcess
 from .._runtime.threads import file_threads
@@ -63,7 +63,7 @@ class Http:
                     reply = step.work()
                 else:
                     try:
-                        reply = _reply(step, self._perform(self._attempts(step, retry_while)))
+                        reply = _reply(step, self.perform(step, retry_while))
                     except ApiError as error:
                         reply = error
         finally:
@@ -89,7 +89,7 @@ class Http:
                     reply = await file_threads.run(step.work)
                 else:
                     try:
-                        reply = _reply(step, await self._perform_async(self._attempts(step)))
+                        reply = _reply(step, await self._perform_async(step))
                     except ApiError as error:
                         reply = error
         finally:
@@ -99,7 +99,7 @@ class Http:
 
     def call(self, request: Request) -> Any:
         """Make one request of an application, and return the response's JSON."""
-        return _json(self._perform(self._attempts(request)))
+        return _json(self.perform(request))
 
     def iterate(self, listing: Listing[T]) -> Iterator[T]:
         request = listing.first()
@@ -111,7 +111,7 @@ class Http:
     async def iterate_async(self, listing: Listing[T]) -> AsyncIterator[T]:
         request = listing.first()
         while request:
-            page = _json(await self._perform_async(self._attempts(request)))
+            page = _json(await self._perform_async(request))
             for raw in page["items"]:
                 yield listing.parse(raw)
             request = listing.after(request, page)
@@ -132,18 +132,18 @@ class Http:
         retry_while: Callable[[], bool] = lambda: False,
     ) -> Response:
         """Make a robot's request, which has no deadline. `timeout` is how long the server may be silent."""
-        return self._perform(self._attempts(Request(method, path, body, params, headers or {}, timeout), retry_while))
+        return self.perform(Request(method, path, body, params, headers or {}, timeout), retry_while)
 
-    def _attempts(self, request: Request, retry_while: Callable[[], bool] | None = None) -> Attempts:
-        if retry_while:
-            return Attempts.of_robot(self.endpoint, request, retry_while)
-        return Attempts.of_call(self.endpoint, request, self.retry_for, self.timeout)
-
-    def _perform(self, attempts: Attempts) -> Response:
+    def perform(self, request: Request, retry_while: Callable[[], bool] | None = None) -> Response:
+        """With `retry_while` the request is a robot's."""
         outcome: Response | TransportError
+        if retry_while:
+            attempts = Attempts.of_robot(self.endpoint, request, retry_while)
+        else:
+            attempts = Attempts.of_call(self.endpoint, request, self.retry_for, self.timeout)
         while True:
             try:
-                with expecting_answer(attempts.usual_delay) as contact:
+                with Expectation(attempts.usual_delay) as contact:
                     outcome = self.connections.request(attempts.next(), self.endpoint.ledger_ids)
             except TransportError as error:
                 outcome = error
@@ -152,11 +152,12 @@ class Http:
             contact.note_wait(verdict)
             time.sleep(verdict)
 
-    async def _perform_async(self, attempts: Attempts) -> Response:
+    async def _perform_async(self, request: Request) -> Response:
         outcome: Response | TransportError
+        attempts = Attempts.of_call(self.endpoint, request, self.retry_for, self.timeout)
         while True:
             try:
-                with expecting_answer(attempts.usual_delay) as contact:
+                with Expectation(attempts.usual_delay) as contact:
                     outcome = await self.connections.request_async(attempts.next(), self.endpoint.ledger_ids)
             except TransportError as error:
                 outcome = error

@@ -73,7 +73,7 @@ class Holder(Protocol):
     is_closed: bool
 
     def get(self, path: str, params: dict[str, Any] | None = None) -> Any: ...
-    def post(self, path: str, body: dict[str, Any], **options: Any) -> Response: ...
+    def post(self, path: str, body: dict[str, Any], headers: dict[str, str] | None = None) -> Response: ...
     def run(self, operation: Operation[T], attempt: Attempt, outlasts_timeout: bool = False) -> T: ...
     def renew(self, attempts: list[Attempt]) -> None: ...
     def settle(self, attempts: list[Attempt]) -> list[Attempt]: ...
@@ -486,7 +486,7 @@ class Attempt(Job):
         self.holder.owner.require(self.id)
         try:
             with self.contact.as_current():
-                return self.holder.post(f"{job_path(self.id)}/{kind}", {"fence": self.fence, **body}, headers=headers)
+                return self.holder.post(f"{job_path(self.id)}/{kind}", {"fence": self.fence, **body}, headers)
         except (LeaseLost, ApiError) as error:
             if isinstance(error, ApiError) and error.code != "not-found":
                 raise
@@ -500,7 +500,11 @@ class Attempt(Job):
 
     def now(self) -> datetime:
         """The server's time, whatever this machine's clock says."""
-        return self.leased_at + timedelta(seconds=monotonic() - self.received)
+        return self.time_at(monotonic())
+
+    def time_at(self, moment: float) -> datetime:
+        """The server's time at a reading of the monotonic clock."""
+        return self.leased_at + timedelta(0, moment - self.received)
 
     def time_left(self) -> float | None:
         """The seconds until the attempt times out."""

@@ -15,7 +15,7 @@ from .._hooks.tracing import Untraced
 from .._model.errors import ActaError, ApiError
 from .._model.exchange import Response
 from .._model.remainder import suggest
-from .._model.request import Operation
+from .._model.request import LONG_PATIENCE, Operation, Request
 from .._model.wire import FOREVER, Duration, bare_names, fields, parse_time
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
@@ -144,7 +144,7 @@ class QueueWorker:
         return self.is_closed or stopped()
 
     def get(self, path: str, params: dict[str, Any] | None = None) -> Any:
-        return self.http.request("GET", path, params=params, retry_while=lambda: not self.is_closed)
+        return self.http.request("GET", path, params=params, retry_while=self._is_open)
 
     def run(self, operation: Operation[T], attempt: Attempt, outlasts_timeout: bool = False) -> T:
         """Retry until the queue worker closes, or the item is lost: a server that refuses a file may just hang up.
@@ -158,12 +158,19 @@ class QueueWorker:
 
         return self.http.run(operation, lambda: not self.is_closed and is_wanted())
 
-    def post(self, path: str, body: dict[str, Any], **options: Any) -> Response:
+    def post(
+        self,
+        path: str,
+        body: dict[str, Any],
+        headers: dict[str, str] | None = None,
+        timeout: float = LONG_PATIENCE,
+        retry_while: Callable[[], bool] | None = None,
+    ) -> Response:
         """By default, retry until the queue worker closes: an outage must not fail an item or discard its result."""
-        options.setdefault("retry_while", lambda: not self.is_closed)
         if path.startswith("/jobs/"):
-            options["headers"] = {"Acta-Queue": self.path.removeprefix("/queues/"), **(options.get("headers") or {})}
-        return self.http.send("POST", path, {"robot": self.robot, **body}, **options)
+            headers = {"Acta-Queue": self.path.removeprefix("/queues/"), **(headers or {})}
+        request = Request("POST", path, {"robot": self.robot, **body}, None, headers or {}, timeout)
+        return self.http.perform(request, retry_while or self._is_open)
 
     def claim(self, count: int, wait: float, stopped: Callable[[], bool], explain: Explain) -> list[Attempt]:
         """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
@@ -379,6 +386,9 @@ class QueueWorker:
         if self._attempts:
             logger.warning("%d unsettled items will run again when their leases expire", len(self._attempts))
 
+    def _is_open(self) -> bool:
+        return not self.is_closed
+
     def _take_at_close(self, attempt: Attempt) -> None:
         if self.is_of_worker:
             attempt.ask_to_stop("shutdown")
@@ -410,7 +420,7 @@ class QueueWorker:
     def _settle(
         self, attempts: list[Attempt], count: int, substitute: Outcome | None = None, **options: Any
     ) -> list[Attempt]:
-        claim = Claim(count, lambda: not self.is_closed) if count else None
+        claim = Claim(count, self._is_open) if count else None
         outcomes = [(attempt, substitute or _outcome_of(attempt)) for attempt in attempts]
         settlements = [{"id": attempt.id, "fence": attempt.fence, **outcome} for attempt, outcome in outcomes]
         body = {"settlements": settlements, "claim": claim and self._fields_of(claim)}

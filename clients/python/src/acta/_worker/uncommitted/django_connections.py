@@ -82,8 +82,8 @@ def listen() -> None:
 
 def note_open() -> None:
     """Count this thread's transactions as the branch's, even those that have sent no statement."""
-    for connection in map(_watch, _of_thread()):
-        if connection.is_open:
+    for wrapper in _of_thread():
+        if (connection := _watch(wrapper)).is_open:
             connection.note_owner()
 
 

@@ -85,4 +85,6 @@ test_blocks: ContextVar[dict[int, int] | None] = ContextVar("acta.test_blocks", 
 
 def of_branch() -> list[Resource]:
     """Without those that another branch has taken over."""
-    return [each for entry, user in _of_branch.get() if (each := entry()) and each.user == user and each.is_open]
+    if not (entries := _of_branch.get()):
+        return []
+    return [each for entry, user in entries if (each := entry()) and each.user == user and each.is_open]

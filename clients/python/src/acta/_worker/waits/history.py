@@ -62,7 +62,7 @@ def call_id(name: str, number: int) -> str:
     return f"{prefix}{AGAIN_PREFIX}{number}:{name.removeprefix(prefix)}"
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class Slot:
     """One call of a step or a spawn, through all runs."""
 
@@ -79,7 +79,7 @@ class Slot:
     doubt: str | None = None
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class Scope:
     """The handler itself, or one try of a step's function. It counts the calls and waits that are directly inside."""
 
@@ -108,7 +108,7 @@ class Scope:
 
     @property
     def steps(self) -> list[str]:
-        return [scope.id for scope in self.chain if scope.id]
+        return [scope.id for scope in self.chain if scope.id] if self.outer else []
 
 
 current_scope: ContextVar[Scope | None] = ContextVar("acta.scope", default=None)
@@ -191,7 +191,7 @@ class History:
     @property
     def is_owner(self) -> bool:
         """Whether the caller runs in the handler's own task or thread."""
-        return self.owner == ref(current_runner())
+        return self.owner is not None and self.owner() is current_runner()
 
     @property
     def stopped_step(self) -> str | None:

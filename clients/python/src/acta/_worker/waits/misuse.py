@@ -32,8 +32,11 @@ def ends_run(method: Callable[P, T]) -> Callable[P, T]:
 
     @wraps(method)
     def call(*arguments: P.args, **options: P.kwargs) -> T:
-        with Guard(cast(Any, arguments[0])._attempt):
+        try:
             return method(*arguments, **options)
+        except (TypeError, ValueError):
+            with Guard(cast(Any, arguments[0])._attempt):
+                raise
 
     return call
 

@@ -70,7 +70,9 @@ class StepCall(ABC):
         """Call the function and save its result. Returns that, `Failed` or `GOES_ASYNC`."""
 
     def _saved_as(self, saved: dict[str, Any]) -> str | None:
-        return next((name for name in (self._slot.id, AWAITED_PREFIX + self._slot.id) if name in saved), None)
+        if self._slot.id in saved:
+            return self._slot.id
+        return awaited if (awaited := AWAITED_PREFIX + self._slot.id) in saved else None
 
     def _pass(self, saved_as: str) -> Any:
         """Return a saved result."""
@@ -120,7 +122,7 @@ class StepCall(ABC):
                 return await self._replay_failure(failure)
             if saved_as:
                 return await self._replay_result(saved_as)
-            if not self.is_async and AWAITED_NOTE_PREFIX + short(self._slot.id) in saved:
+            if saved and not self.is_async and AWAITED_NOTE_PREFIX + short(self._slot.id) in saved:
                 return GOES_ASYNC
             await self._prepare()
         while isinstance(outcome := await self._run_once(), Failed):
@@ -151,8 +153,10 @@ class StepCall(ABC):
         self._enter_race()
         await self._check_start()
         await self._open_name.hold(self.is_async)
-        await self._guarded(steps.read_async(attempt) if self.is_async else _call(steps.read, attempt))
-        if any(each.name == self._name and each.scope is scope for each in attempt.unsaved.failures):
+        if self.is_async or self._history.saved is None:
+            await self._guarded(steps.read_async(attempt) if self.is_async else _call(steps.read, attempt))
+        failures = attempt.unsaved.failures
+        if failures and any(each.name == self._name and each.scope is scope for each in failures):
             await self._check_rollbacks()
             await self._save_unsaved()
         await self._before_slot()
@@ -160,8 +164,10 @@ class StepCall(ABC):
         self._history.arrive_at([self._slot.id])
 
     async def _check_start(self) -> None:
-        is_slow = self.is_async and self._attempt.is_in_doubt()
-        await steps.request(self._attempt, is_slow, steps.check_start, self._attempt, self._scope)
+        if self.is_async and self._attempt.is_in_doubt():
+            await self._request(steps.check_start, self._attempt, self._scope)
+        else:
+            steps.check_start(self._attempt, self._scope)
 
     async def _replay_result(self, saved_as: str) -> Any:
         if saved_as.startswith(AWAITED_PREFIX) and not self.is_async and self._can_go_async:
@@ -210,6 +216,8 @@ class StepCall(ABC):
 
     async def _save_unsaved(self) -> None:
         attempt, scope = self._attempt, self._scope
+        if not (attempt.unsaved.failures or attempt.unsaved.notes):
+            return
         if self.is_async:
             failures = await steps.due_failures_async(attempt, scope, self._name)
         else:

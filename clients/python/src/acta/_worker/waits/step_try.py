@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 from ..._hooks import tracing
 from ..._model.errors import Cancelled, LeaseLost, StepTimedOut, Suspend, ungroup
-from ..._model.wire import timestamp
 from ..._runtime.clock import monotonic
 from ..attempt import Attempt
 from .history import Scope, current_scope
@@ -33,13 +32,14 @@ class Try:
         self._attempt = attempt
         self._name = name
         self._timeout = timeout
-        self._began = monotonic()
-        self._started_at = self._ended_at = attempt.now()
+        self._id = scope.id or ""
+        self._began = self._ended = monotonic()
 
     @property
     def period(self) -> str:
         """When the function ran, as the header `Acta-Period` has it."""
-        return f"{timestamp('start', self._started_at)}/{timestamp('end', self._ended_at)}"
+        start, end = self._attempt.time_at(self._began), self._attempt.time_at(self._ended)
+        return f"{start.isoformat('T', 'milliseconds')}/{end.isoformat('T', 'milliseconds')}"
 
     def call(self, work: Callable[[], Any]) -> Any:
         """Return the function's result or `Failed`."""
@@ -117,7 +117,7 @@ class Try:
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         history = self._attempt.history
-        self._ended_at = self._attempt.now()
+        self._ended = monotonic()
         if self._attempt.stop:
             history.interrupted = history.interrupted or self._id
         history.running.remove(self._id)
@@ -127,7 +127,3 @@ class Try:
         self.span.detach()
         if error is not None and not self.scope.is_void:
             self.span.end(error)
-
-    @property
-    def _id(self) -> str:
-        return self.scope.id or ""

@@ -107,7 +107,7 @@ def check_start(attempt: Attempt, scope: Scope) -> None:
         attempt.check()
     except ActaError as error:
         raise refuse(attempt, scope, error) from None
-    if any(each.is_void for each in scope.chain):
+    if scope.outer and any(each.is_void for each in scope.chain):
         raise ActaError(f"a try of the step {scope.id!r} has ended, so it cannot start another step or a wait")
 
 
@@ -211,8 +211,8 @@ def types_note(attempt: Attempt, step: str) -> tuple[Facts, str]:
 
     A note cannot be changed, and may outlast its result, as after a crash or a restart. So the last one counts.
     """
-    saved, types, number = read(attempt), {}, 1
-    while (name := f"{TYPES_PREFIX}{number}:{short(step)}") in saved:
+    saved, types, number, step = read(attempt), {}, 1, short(step)
+    while (name := f"{TYPES_PREFIX}{number}:{step}") in saved:
         types, number = saved[name], number + 1
     return types, name
 
