@@ -49,9 +49,8 @@ class Attempts:
     def __init__(self, endpoint: Endpoint, request: Request, retry_while: Callable[[], bool]) -> None:
         self._endpoint = endpoint
         self._request = request
-        self._content = (
-            request.body if request.body is None or isinstance(request.body, bytes) else encode(request.body)
-        )
+        body = request.body
+        self._content = body if body is None or isinstance(body, bytes) else encode(body)
         self._retry_while = retry_while
         self._patience = min(request.patience + len(self._content or b"") / _BYTES_PER_SECOND, MAX_PATIENCE)
         # A slow server gets more time with each attempt, but a long outage must not delay the recovery.
