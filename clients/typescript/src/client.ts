@@ -59,10 +59,7 @@ export interface ClientOptions {
    * `result` and `follow` need `read`, or `follow` for the jobs that the token has added.
    */
   token?: string | undefined;
-  /**
-   * The PEM certificates to trust. They replace the default, which is Node's authorities and those in `CURL_CA_BUNDLE`,
-   * `SSL_CERT_FILE` and `SSL_CERT_DIR`.
-   */
+  /** The PEM certificates to trust. They replace those of Node.js, which include `NODE_EXTRA_CA_CERTS`. */
   ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
   /** Bounds each call that has no `timeout` of its own; 30 seconds by default. */
   timeout?: Duration | undefined;
@@ -146,7 +143,7 @@ export class Client {
     if (source && !isPrivate && !writers.ofTest?.(String(url))) refuseSharedRelay();
     const transport = isPrivate
       ? new PrivateTransport(String(url), guarded, source ? [{ source, table: table ?? USUAL_TABLE }] : [])
-      : new HttpTransport({ url: String(url), token, ca: pems }, guarded);
+      : new HttpTransport({ url: String(url), token, ca: pems });
     this.#hooks = hooksOf("the client's middleware", options.middleware);
     const cipher = chooseCipher(this.#hooks.cipher, checkFlag("encrypt", encrypt));
     this.#http = new Http(transport, limitMs("timeout", timeout), guarded, cipher, table);

@@ -1,14 +1,14 @@
-// One HTTP exchange.
+// One HTTP exchange, through the pool, the proxy support and the trust store of Node.js.
 
 import http from "node:http";
 import https from "node:https";
 import { isIP, type Socket } from "node:net";
+import { createSecureContext } from "node:tls";
 import { urlToHttpOptions } from "node:url";
 import { onAbort, pause } from "./bounds.js";
 import { ActaError, UnavailableError, ValidationError } from "./errors.js";
 import { LocalSecret } from "./local-secret.js";
-import type { Logger } from "./logger.js";
-import { findProxy, tunnel } from "./proxy.js";
+import { findProxy } from "./proxy.js";
 import { BYTES, readBody, writeBody } from "./streaming.js";
 import { Countdown } from "./time.js";
 import { clearTimeout, setTimeout } from "./timers.js";
@@ -21,8 +21,10 @@ import {
   TRY_MS,
   tryMsOf,
 } from "./transport.js";
-import { createTrust } from "./trust.js";
 import { VERSION } from "./version.js";
+
+/** It has a status if a proxy has refused a tunnel. */
+type RequestError = NodeJS.ErrnoException & { statusCode?: number };
 
 const WITHDRAWAL_MS = 250;
 const CONNECT_MS = 5000;
@@ -44,7 +46,7 @@ export class HttpTransport implements Transport {
   readonly #pooled: http.Agent;
   readonly #fresh: http.Agent;
 
-  constructor(address: Address, logger: Logger) {
+  constructor(address: Address) {
     const { token, ca, isPrivate = false } = address;
     const url = parseUrl(address.url);
     if (typeof token !== "string" || !/^[\x21-\x7e]*$/.test(token.trim())) {
@@ -55,26 +57,25 @@ export class HttpTransport implements Transport {
     }
     const { hostname, port } = urlToHttpOptions(url);
     const proxy = findProxy(url);
-    const isSecure = url.protocol === "https:";
-    // A proxy forwards plain HTTP itself, and gives HTTPS a tunnel.
-    const forwarder = isSecure ? undefined : proxy;
     const host = proxy ? `${url.host} through the proxy ${proxy.host}` : url.host;
     this.host = isPrivate ? PRIVATE_HOST : host;
     this.isPrivate = isPrivate;
     this.#address = { ...address, url: url.href };
     this.#token = token.trim();
-    this.#prefix = (forwarder ? url.origin : "") + url.pathname.replace(/\/+$/, "");
-    this.#module = isSecure || forwarder?.isSecure ? https : http;
-    this.#target = forwarder?.target ?? { hostname, port };
+    this.#prefix = url.pathname.replace(/\/+$/, "");
+    this.#module = url.protocol === "https:" ? https : http;
+    this.#target = { hostname, port };
     this.#headers = { "user-agent": `acta-typescript/${VERSION}`, "content-type": "application/json" };
-    if (forwarder) Object.assign(this.#headers, { host: url.host }, forwarder.headers);
     if (this.#token) this.#headers.authorization = `Bearer ${this.#token}`;
-    const proxyTrust = proxy?.isSecure ? createTrust(undefined, logger) : undefined;
-    const secureContext = isSecure ? createTrust(ca, logger) : proxyTrust;
+    const options: https.AgentOptions = {
+      timeout: IDLE_MS,
+      proxyEnv: proxy && { http_proxy: proxy.href, https_proxy: proxy.href },
+      // As in curl, any trusted certificate may end a chain.
+      secureContext: this.#module === https ? createSecureContext({ ca, allowPartialTrustChain: true }) : undefined,
+    };
     // An agent unreferences its idle sockets, so they do not keep the process alive.
-    this.#pooled = new this.#module.Agent({ keepAlive: true, timeout: IDLE_MS, secureContext });
-    this.#fresh = new this.#module.Agent({ secureContext });
-    if (proxy && isSecure) for (const agent of [this.#pooled, this.#fresh]) tunnel(agent, url, proxy, proxyTrust);
+    this.#pooled = new this.#module.Agent({ ...options, keepAlive: true });
+    this.#fresh = new this.#module.Agent(options);
     this.#local = this.#token ? undefined : LocalSecret.at(url);
     for (const agent of [this.#pooled, this.#fresh]) this.#local?.guide(agent);
   }
@@ -152,7 +153,6 @@ export class HttpTransport implements Transport {
       let connected = false;
       let receiving = false;
       let lookup: string | undefined;
-      let connectTimer: NodeJS.Timeout | undefined;
       const finish = () => {
         timer.end();
         answerTimer.end();
@@ -168,7 +168,7 @@ export class HttpTransport implements Transport {
         if (TLS_FAULT.test(code)) {
           reject(
             new ActaError(
-              `no trusted connection to ${this.host} (${code}); check the URL, or pass the server's CA as \`ca\``,
+              `no trusted connection to ${this.host} (${code}); check the URL, or give the server's CA in \`ca\` or NODE_EXTRA_CA_CERTS`,
             ),
           );
         }
@@ -194,6 +194,9 @@ export class HttpTransport implements Transport {
       const answerMs = Math.max(tryMs, TRY_MS) / 3 + (upload?.size ?? 0) / BYTES_PER_MS;
       const answerTimer = new Countdown(heldMs + answerMs, giveUp);
       timer.restart();
+      const connectTimer = request.reusedSocket
+        ? undefined
+        : setTimeout(fail, CONNECT_MS, "timed out while connecting");
       const forget = onAbort(signal, () => abort(signal.reason as Error));
 
       const send = (secret?: string) => {
@@ -206,8 +209,7 @@ export class HttpTransport implements Transport {
       request.on("socket", (socket) => {
         secretOf?.(socket).then(send).catch(abort);
         connected = !socket.connecting;
-        if (connected || request.destroyed) return;
-        connectTimer = setTimeout(fail, CONNECT_MS, "timed out while connecting");
+        if (connected || request.destroyed) return clearTimeout(connectTimer);
         const hostname = this.#target.hostname ?? "";
         if (!isIP(hostname) && !this.#local?.has(socket)) {
           // Node.js looks names up in the pool that also serves the application's files and cryptography.
@@ -223,10 +225,13 @@ export class HttpTransport implements Transport {
       request.on("finish", () => {
         if (request.reusedSocket) answerTimer.restart();
       });
-      request.on("error", ({ code = "connection failed" }: NodeJS.ErrnoException) => {
+      request.on("error", ({ code = "connection failed", statusCode }: RequestError) => {
         // A repeat must not begin while the sink is busy, so `readBody` reports this.
         if (receiving) return;
-        fail(code, request.reusedSocket && (code === "ECONNRESET" || code === "EPIPE"));
+        fail(
+          statusCode ? `HTTP ${statusCode}` : code,
+          request.reusedSocket && (code === "ECONNRESET" || code === "EPIPE"),
+        );
       });
       request.on("response", (response) => {
         answerTimer.end();

@@ -7,12 +7,13 @@ import http from "node:http";
 import https from "node:https";
 import net from "node:net";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { after, beforeEach, mock } from "node:test";
+import { setDefaultCACertificates } from "node:tls";
 import { inspect } from "node:util";
 import { listen } from "./proxy.mjs";
-import { execute, fixture, program, test } from "./support.mjs";
+import { execute, fixture, node, start, test } from "./support.mjs";
 
 const LOGIN = "ops%40corp:s3cret%3A%";
 const DECODED = "ops@corp:s3cret:%";
@@ -30,6 +31,7 @@ for (const [name, issuer] of Object.entries({ own: "", other: "", issued: " -CA 
   await execute("openssl", ["rehash", path(name)]);
 }
 writeFileSync(path("both.pem"), `# é\n${read("other.pem")}# é\n${read("own.pem")}`);
+setDefaultCACertificates([read("other.pem")]);
 
 const { lookup } = dns;
 mock.method(dns, "lookup", (_, ...rest) => lookup("127.0.0.1", ...rest));
@@ -38,18 +40,21 @@ beforeEach(() => {
 });
 
 /** A server and a proxy, which answers every request with `status`. */
-async function recorder(context, certificate, status = 204) {
+async function recorder(context, certificate, status = 200) {
   const seen = [];
   const record = ({ url, headers: { "proxy-authorization": login } }) =>
     seen.push(login ? [url, atob(login.slice(6))] : [url]);
   const server = certificate
     ? https.createServer({ cert: read(`${certificate}.pem`), key: read(`${certificate}.key`) })
     : http.createServer();
-  server.on("request", (request, response) => record(request) && response.writeHead(status).end());
+  server.on(
+    "request",
+    (request, response) => record(request) && response.writeHead(status === 200 ? 204 : status).end(),
+  );
   server.on("connect", (request, socket) => {
     record(request);
     socket.write(`HTTP/1.1 ${status} Status\r\n\r\n`);
-    if (status === 204) pipeline(socket, net.connect(request.url.split(":").at(-1), "127.0.0.1"), socket, () => {});
+    if (status === 200) pipeline(socket, net.connect(request.url.split(":").at(-1), "127.0.0.1"), socket, () => {});
   });
   return { seen, port: new URL(await listen(context, server)).port };
 }
@@ -65,33 +70,37 @@ function connect(url, variables, options) {
 
 const call = async (...settings) => connect(...settings).client.cancel("j");
 
-for (const [name, certificate, variables, options] of [
-  ["the server's own certificate", "own", {}, { ca: read("own.pem") }],
-  ["a bundle", "own", {}, { ca: read("both.pem") }],
-  ["a certificate without its issuer", "issued", {}, { ca: read("issued.pem") }],
-  ["CURL_CA_BUNDLE", "own", { CURL_CA_BUNDLE: path("both.pem") }],
-  ["SSL_CERT_FILE", "own", { SSL_CERT_FILE: path("own.pem"), CURL_CA_BUNDLE: path("other.pem") }],
-  ["SSL_CERT_DIR", "own", { SSL_CERT_DIR: path("other") + delimiter + path("own") }],
+for (const [name, certificate, options] of [
+  ["the server's own certificate", "own", { ca: read("own.pem") }],
+  ["a bundle", "own", { ca: read("both.pem") }],
+  ["a certificate without its issuer", "issued", { ca: read("issued.pem") }],
 ]) {
   test(`${name} is trusted`, async (context) => {
-    await call(`https://127.0.0.1:${(await recorder(context, certificate)).port}`, variables, options);
+    await call(`https://127.0.0.1:${(await recorder(context, certificate)).port}`, {}, options);
   });
 }
 
-test("NODE_EXTRA_CA_CERTS is trusted beside those", async (context) => {
-  const url = `https://127.0.0.1:${(await recorder(context, "own")).port}`;
-  const source = `import { Client } from "acta-client"; await new Client({ url: "${url}" }).cancel("j");`;
-  // Node.js reads the variable when it starts.
-  const running = program(context, source, { NODE_EXTRA_CA_CERTS: path("own.pem"), SSL_CERT_DIR: path("other") });
-  assert.deepEqual(await running.ended, [0, null], running.stderr);
-});
+for (const variables of [
+  { NODE_EXTRA_CA_CERTS: path("own.pem") },
+  { NODE_USE_SYSTEM_CA: "1", SSL_CERT_FILE: path("both.pem") },
+  { NODE_OPTIONS: "--use-system-ca", SSL_CERT_DIR: path("own") },
+]) {
+  test(`the trust store follows ${Object.keys(variables).join(" and ")}, also in the standby thread`, async (context) => {
+    const server = await start({ args: ["--tls-cert", path("own.pem"), "--tls-key", path("own.key")] });
+    context.after(server.stop);
+    const { queue } = fixture(server, { ca: read("own.pem") });
+    const { id } = await queue.enqueue(null, { name: "exit" });
+    // Node.js reads the variables when it starts.
+    const worker = node(context, ["test/programs/one-ledger.mjs", queue.name], { ...variables, ACTA_URL: server.url });
+    await worker.ended;
+    assert.match(worker.stderr, new RegExp(`has given back ${id}`));
+  });
+}
 
-test("`ca` replaces the environment's certificates, and unusable ones are reported", async (context) => {
-  const url = `https://127.0.0.1:${(await recorder(context, "own")).port}`;
-  await assert.rejects(call(url, { SSL_CERT_FILE: path("own.pem") }, { ca: read("other.pem") }), /no trusted/);
-  const { client, warnings } = connect(url, { SSL_CERT_FILE: path("absent.pem") });
-  assert.match(warnings.join(), /cannot use SSL_CERT_FILE.*absent\.pem/);
-  await assert.rejects(client.cancel("j"), /no trusted/);
+test("`ca` replaces the certificates of Node.js", async (context) => {
+  const url = `https://127.0.0.1:${(await recorder(context, "other")).port}`;
+  await call(url);
+  await assert.rejects(call(url, {}, { ca: read("own.pem") }), /no trusted.*NODE_EXTRA_CA_CERTS/);
 });
 
 test("forms of a URL, of which none uses a proxy for loopback", async (context) => {
@@ -107,7 +116,7 @@ for (const variable of ["http_proxy", "HTTPS_PROXY", "all_proxy"]) {
     test(`the proxy in ${variable}=${scheme}… gets its credentials`, async (context) => {
       const [server, proxy] = [await recorder(context, "own"), await recorder(context, scheme && "other")];
       const [host, isPlain] = [`q.acta.test:${server.port}`, variable === "http_proxy"];
-      const variables = { [variable]: `${scheme}${LOGIN}@127.0.0.1:${proxy.port}`, SSL_CERT_FILE: path("other.pem") };
+      const variables = { [variable]: `${scheme}${LOGIN}@127.0.0.1:${proxy.port}` };
       const { queue } = connect(`${isPlain ? "http" : "https"}://${host}`, variables, { ca: read("own.pem") });
       for (let round = 0; round < 2; round++) await queue.unschedule("s");
       const [route, forwarded] = [`/queues/${queue.name}/schedules/s`, isPlain ? 2 : 1];
@@ -119,7 +128,7 @@ for (const variable of ["http_proxy", "HTTPS_PROXY", "all_proxy"]) {
 
 test("a tunnel verifies the server's name", async (context) => {
   const [server, proxy] = [await recorder(context, "other"), await recorder(context)];
-  const variables = { https_proxy: `127.0.0.1:${proxy.port}`, SSL_CERT_FILE: path("other.pem") };
+  const variables = { https_proxy: `127.0.0.1:${proxy.port}` };
   await assert.rejects(call(`https://q.acta.test:${server.port}`, variables), /ERR_TLS_CERT_ALTNAME_INVALID/);
 });
 

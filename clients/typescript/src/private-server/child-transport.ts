@@ -9,7 +9,7 @@ export class ChildTransport extends HttpTransport {
   readonly #channel: Channel;
 
   constructor(address: Address, owner?: Owner) {
-    super(address, { warn: () => undefined });
+    super(address);
     this.#channel = new Channel(address, owner);
   }
 

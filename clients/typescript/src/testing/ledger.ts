@@ -55,7 +55,7 @@ export class TestLedger {
   #poller: NodeJS.Timeout | undefined;
 
   constructor(readonly listed: Listed) {
-    this.transport = new HttpTransport({ url: listed.url, token: "" }, SILENT);
+    this.transport = new HttpTransport({ url: listed.url, token: "" });
     this.http = new Http(this.transport, TIMEOUT_MS, SILENT);
     this.journal = new Journal(join(listed.folder, "transactions"));
   }

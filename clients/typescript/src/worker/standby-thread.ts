@@ -39,12 +39,8 @@ parentPort?.on("message", (message: Change | CalledJob[] | Move | Exit) => {
 
 function moveTo(address: Address | undefined): void {
   current?.close();
-  current = address && Link.open(new Http(transportTo(address), Infinity, logger), queue, robot);
-}
-
-function transportTo(address: Address): HttpTransport {
-  // The worker has given the same warnings about its settings.
-  return address.isPrivate ? new ChildTransport(address) : new HttpTransport(address, { warn: () => undefined });
+  const transport = address && (address.isPrivate ? new ChildTransport(address) : new HttpTransport(address));
+  current = transport && Link.open(new Http(transport, Infinity, logger), queue, robot);
 }
 
 function link(): Link {
