@@ -13,6 +13,8 @@ import pytest
 
 import acta
 from acta._model.request import Request
+from acta._transport.frames import call_frame
+from databases import SERVERS, database, execute
 from support import TIMEOUT, background, eventually, run
 
 # Far more than the buffers of a socket hold.
@@ -225,3 +227,93 @@ def test_a_binary_without_channels_says_what_to_install(sqlite, server, tmp_path
     monkeypatch.setenv("ACTA_ORCHESTRATOR", str(binary))
     with pytest.raises(acta.ActaError, match="of an earlier release"):
         acta.Client(sqlite).schedules()
+
+
+@pytest.fixture
+def short_ticks(monkeypatch):
+    monkeypatch.setattr("acta._transport.channel._TICK", 0.05)
+
+
+@pytest.mark.parametrize("has_channel", [True, False])
+def test_a_hung_server_is_replaced(client, sqlite, started, short_ticks, caplog, has_channel):
+    if not has_channel:
+        client.close()
+    queue, (pid,) = acta.Client(sqlite).queue("plain/q"), started()
+    with frozen(pid):
+        added = queue.enqueue()
+        assert pid not in started()
+    assert [job.id for job in queue.find()] == [added.id]
+    assert "the private server has stopped answering, and was killed" in caplog.text
+
+
+@pytest.mark.parametrize("files", [None, {"a": b"1"}])
+def test_a_hung_server_is_replaced_although_its_callers_give_up(client, sqlite, started, short_ticks, files):
+    (pid,) = started()
+    with frozen(pid):
+        with pytest.raises(acta.CallTimedOut):
+            acta.Client(sqlite, timeout=0.1).queue("plain/q").enqueue(attachments=files)
+        eventually(lambda: pid not in started())
+
+
+def test_a_server_that_holds_a_call_is_not_taken_for_hung(client, queue, started, short_ticks, monkeypatch):
+    def note(number, *rest):
+        pings.append(rest[1] == "/private/ping")
+        return call_frame(number, *rest)
+
+    job, before, pings = queue.enqueue(), started(), []
+    monkeypatch.setattr("acta._transport.channel.call_frame", note)
+    waiting = background(lambda: client.result(job.id))
+    eventually(lambda: sum(pings) > 5)  # Longer than a hung server gets.
+    client.cancel(job.id)
+    assert isinstance(waiting.exception(TIMEOUT), acta.JobFailed)
+    assert started() == before
+
+
+@pytest.mark.full
+def test_a_freeze_of_both_ends_kills_nothing(sqlite):
+    program = """
+import acta, os, signal, subprocess
+from acta._transport import channel
+channel._TICK = 0.1
+client = acta.Client()
+client.schedules()
+server = client._http.endpoint.private.current_run
+pid = server._process.pid
+os.kill(pid, signal.SIGSTOP)
+# The call is open when this process freezes, for longer than a hung server gets. The server goes on last.
+script = f"sleep 0.2; kill -STOP $PPID; sleep 4; kill -CONT $PPID; sleep 0.2; kill -CONT {pid}"
+subprocess.Popen(script, shell=True)
+client.schedules()
+print(client._http.endpoint.private.current_run is server)
+"""
+    assert run(sys.executable, "-c", program, ACTA_URL=sqlite).strip() == "True"
+
+
+def test_closing_the_last_client_lets_its_database_be_dropped(started):
+    with database("postgres", None) as url:
+        first, second, _unused = acta.Client(url), acta.AsyncClient(url), acta.Client(url)
+        first.schedules()
+        asyncio.run(second.schedules())
+        channel, before = channel_of(first), started()
+        first.close()
+        assert channel.is_usable
+        asyncio.run(second.aclose())
+        with acta.Client(url) as later:
+            assert later.queue("plain/q").enqueue().created
+        assert started() == before
+        # It waits five seconds for other connections to end, and an idle one would last for ten.
+        execute(SERVERS["postgres"], f"DROP DATABASE {url.rpartition('/')[2]}")
+        execute(SERVERS["postgres"], f"CREATE DATABASE {url.rpartition('/')[2]}")
+    with pytest.raises(RuntimeError, match="closed"):
+        first.schedules()
+
+
+def test_a_call_of_another_loop_outlasts_aclose(sqlite):
+    client = acta.AsyncClient(sqlite)
+    job = asyncio.run(client.queue("plain/q").enqueue())
+    held = Request("GET", f"/jobs/{job.id}", params={"wait": "60s"}, hold=60, is_repeatable=False)
+    waiting = background(lambda: asyncio.run(client._http._perform_async(held)))
+    eventually(lambda: channel_of(client).calls)
+    asyncio.run(client.aclose())
+    asyncio.run(client.cancel(job.id))
+    assert waiting.result(TIMEOUT).json()["status"] == "cancelled"

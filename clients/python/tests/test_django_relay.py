@@ -29,11 +29,12 @@ def project(tmp_path, monkeypatch):
     monkeypatch.setenv("ACTA_URL", "sqlite:acta.db")
 
 
-def configure(url, **options):
+def configure(url, driver_options=None, **options):
     parts = urlsplit(url)
     entry = {"ENGINE": f"django.db.backends.{ENGINES[parts.scheme]}", "NAME": parts.path}
     if parts.hostname:
         entry |= {"NAME": parts.path[1:], "USER": parts.username, "HOST": parts.hostname, "PORT": parts.port}
+    entry["OPTIONS"] = driver_options or {}
     with open("settings.py", "a") as file:
         file.write(SETTINGS.format(database=entry, options=options))
 
@@ -65,6 +66,13 @@ def test_it_relays_into_the_projects_own_ledger_with_isolation(project, tmp_path
         configure(url, DATABASE="default", LEDGER="default", WORKER={"isolation": True})
         enqueue_and_work()
     assert json.loads(run(BINARY, "jobs", "list", "--json", ACTA_URL=f"{url}.acta"))["output"] == [[3], {}]
+
+
+def test_an_option_that_is_none_is_not_set(project, tmp_path):
+    with database("postgres", tmp_path) as url:
+        configure(url, dict.fromkeys(["sslmode", "sslrootcert", "connect_timeout", "options"]), LEDGER="default")
+        enqueue_and_work()
+        assert json.loads(run(BINARY, "jobs", "list", "--json", ACTA_URL=url))["output"] == [[3], {}]
 
 
 def test_a_worker_may_start_before_the_table_exists(project, tmp_path):

@@ -176,3 +176,17 @@ def test_an_isolated_handler_has_its_workers_ledger_after_a_change_of_folder(sta
     app = start(source.replace("    worker.run()", "    import os; os.chdir('elsewhere'); worker.run()"), "isolation")
     assert app.stdout.readline().strip() in run(BINARY, "jobs", "list", "--json")
     assert list((tmp_path / "elsewhere").iterdir()) == []
+
+
+def test_a_process_that_closes_all_its_files_logs_nothing(start):
+    """uWSGI does that at a reload, just before it replaces its program."""
+    program = f"""
+{START["client"]}
+import os, threading
+os.closerange(3, 256)
+for thread in threading.enumerate()[1:]:
+    thread.join()
+os._exit(0)
+"""
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=TIMEOUT)
+    assert (done.returncode, done.stderr) == (0, "")

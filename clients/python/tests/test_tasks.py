@@ -201,3 +201,41 @@ def test_a_result_is_stored_through_the_return_type(client, worker, caplog):
     assert (reverse.result(jobs[0].id, 0), split.result(jobs[1].id, 0)) == (b"\0\xff", [b"\xfe"])
     assert client.result(jobs[2].id, 0) == "text"
     assert "mistyped does not fit its type" in caplog.text
+
+
+CELL = """
+@worker.{decorator}
+def price({argument}):
+    return {value}
+"""
+
+
+@pytest.mark.parametrize(("decorator", "argument"), [("task", ""), ("handler('price')", "item")])
+def test_a_cell_that_runs_again_replaces_its_function(client, queue, worker, decorator, argument):
+    notebook = {"__name__": "__main__", "worker": worker}
+    for value in 1, 1, 2:
+        exec(CELL.format(decorator=decorator, argument=argument, value=value), notebook)
+    job = queue.enqueue({}, name="price")
+    worker.run(wait=0)
+    assert client.result(job.id, 0) == 2
+
+
+TASK = CELL.format(decorator="task(name='price')", argument="", value=1)
+FACTORY = "def make():\n    def price(): pass\n    return price\nworker.task(make())"
+
+
+@pytest.mark.parametrize(
+    "cells",
+    [
+        [("a", TASK + TASK)],
+        [("a", TASK), ("b", TASK)],
+        [("a", TASK), ("a", TASK.replace("def price", "def cost"))],
+        [("a", FACTORY), ("a", FACTORY)],
+    ],
+    ids=["one module", "two modules", "two names", "factory"],
+)
+def test_another_function_cannot_take_a_tasks_name(worker, cells):
+    modules = {name: {"__name__": name, "worker": worker} for name, _ in cells}
+    with pytest.raises(ValueError, match="already a handler for price"):
+        for name, source in cells:
+            exec(source, modules[name])

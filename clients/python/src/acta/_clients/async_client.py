@@ -85,7 +85,7 @@ class AsyncClient(BaseClient):
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Close the running loop's connections. Another call opens new ones."""
+        """Close the connections, as `Client.close` does. Another call opens new ones."""
         await self._http.connections.close_async()
 
     def queue(self, name: str) -> AsyncQueue:

@@ -108,7 +108,10 @@ class Client(BaseClient):
         self.close()
 
     def close(self) -> None:
-        """Close the connections, as the end of a `with` block does."""
+        """Close the connections, as the end of a `with` block does.
+
+        Once a process has closed all its clients of a database, their private server disconnects from it.
+        """
         self._http.connections.close()
 
     def queue(self, name: str) -> Queue:

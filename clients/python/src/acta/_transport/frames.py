@@ -54,7 +54,7 @@ class Frames:
         self._socket = keep_from_forks(socket.socket())
         self._selector = Selector()
         # Not sooner, because a thread that is about to use the descriptor could meet another file under its number.
-        weakref.finalize(self, self._socket.close).atexit = False
+        weakref.finalize(self, _close, self._socket).atexit = False
 
     def connect(self, address: Address, timeout: float) -> None:
         server = urlsplit(address.url)
@@ -140,3 +140,8 @@ class Frames:
             return self.end()
         self.is_full = False
         self.begin_writing()
+
+
+def _close(connection: socket.socket) -> None:
+    with suppress(OSError):  # The process may have closed all its files.
+        connection.close()

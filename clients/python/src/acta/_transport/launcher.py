@@ -126,9 +126,10 @@ class ServerProcess:
 
     def _read(self) -> None:
         lines = io.BufferedReader(self._stdout)
-        for line in lines:
-            with suppress(Exception):  # A logging filter may raise, and the server must not be left unread.
-                self._take(line.decode(errors="replace").rstrip())
+        with suppress(OSError):  # See `_close_pipes`.
+            for line in lines:
+                with suppress(Exception):  # A logging filter may raise, and the server must not be left unread.
+                    self._take(line.decode(errors="replace").rstrip())
         self._close_pipes()
         ending = self.ending
         if not self.started.done():
@@ -149,8 +150,11 @@ class ServerProcess:
 
     def _close_pipes(self) -> None:
         with _starting:
-            self._stdin.close()
-            self._stdout.close()
+            for pipe in self._stdin, self._stdout:
+                try:
+                    pipe.close()
+                except OSError:  # The process has closed all its files, as uWSGI does before it reloads.
+                    self._is_wanted = False
             _running.discard(self)
 
 

@@ -17,6 +17,7 @@ from .call import Call, Registration
 from .django_hooks import own_orm_thread, renew_connections
 from .handler_task import HandlerTask
 from .item import Item, make_current
+from .redefinition import is_redefinition
 from .waits import run_end
 from .waits.hold import Held
 
@@ -37,7 +38,9 @@ class Handlers:
         return any(handler.size for handler in self._all.values())
 
     def add(self, name: str | None, handler: Registration, on_failure: bool = False) -> None:
-        if (on_failure, name) in self._all:
+        """It replaces an earlier definition of the same function."""
+        old = self._all.get((on_failure, name))
+        if old and not is_redefinition(_source_of(handler), _source_of(old)):
             kind = "an on-failure handler" if on_failure else "a handler"
             raise ValueError(f"there is already {kind} for {name or 'all jobs'}; give each its own job name")
         self._all[on_failure, name] = handler
@@ -135,6 +138,11 @@ class Handlers:
             return Around([*outer, tracing.handle_batch, *self.middleware.handle_batch], call, list(call.items))
         (item,) = call.items
         return Around([*outer, make_current, tracing.handle, *self.middleware.handle], item, item)
+
+
+def _source_of(handler: Registration) -> object:
+    """The function that the application has written. A task's handler is a method of the object that calls it."""
+    return getattr(getattr(handler.function, "__self__", None), "task_function", handler.function)
 
 
 def _invoke(call: Call) -> Any:

@@ -127,19 +127,19 @@ class _Caller:
     """Calls a task's function with the arguments in a payload."""
 
     def __init__(self, function: Callable[..., Any], signature: Signature, name: str) -> None:
-        self._function = function
+        self.task_function = function
         self._signature = signature
         self._name = name
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle would not find the function, whose name the decorator has given to the task."""
-        path = f"{self._function.__module__}:{self._function.__qualname__}"
-        if _import_function(path) != self._function:
+        path = f"{self.task_function.__module__}:{self.task_function.__qualname__}"
+        if _import_function(path) != self.task_function:
             raise pickle.PicklingError(f"{path} is not the task's function")
         return _import_caller, (path, self._name, self._signature.cipher)
 
     def call(self, item: Item) -> Any:
-        result = self._function(**self._signature.to_arguments(item.payload))
+        result = self.task_function(**self._signature.to_arguments(item.payload))
         return self._finish(result) if inspect.iscoroutine(result) else self._signature.to_output(result)
 
     async def call_async(self, item: Item) -> Any:

@@ -65,8 +65,10 @@ def _url_of(connection: Any) -> str:
 
 def postgres_url(connection: Any) -> str:
     settings = connection.settings_dict
-    given = {name.lower(): settings[name] for name in ("HOST", "PORT", "USER", "PASSWORD") if settings[name]}
-    given |= {name: value for name, value in settings["OPTIONS"].items() if name not in _NOT_FOR_CONNECTIONS}
+    # As in Django, None stands for an option that is not set, and the entry's own settings win.
+    options = settings["OPTIONS"].items()
+    given = {name: value for name, value in options if value is not None and name not in _NOT_FOR_CONNECTIONS}
+    given |= {name.lower(): settings[name] for name in ("HOST", "PORT", "USER", "PASSWORD") if settings[name]}
     if role := settings["OPTIONS"].get("assume_role"):
         given["options"] = f"{given.get('options', '')} -c role={role}"
     return f"postgresql:///{quote(os.fspath(settings['NAME']), safe='')}?{urlencode(given, quote_via=quote)}"
