@@ -139,6 +139,8 @@ export function bounded<T>(
     };
     timer.restart();
     const forgets = signals.map((each) => onAbort(each, () => abort(each.reason as Error)));
-    running.finally(finish).then(resolve, reject);
+    // `finally` would make three promises.
+    running.then(finish, finish);
+    running.then(resolve, reject);
   });
 }

@@ -6,7 +6,14 @@ import { ActaError, ApiError, AttachmentError, LeaseLostError, QueueFullError, U
 import { decode } from "./json.js";
 import type { Logger } from "./logger.js";
 import { startTimer } from "./time.js";
-import { type Exchange, LEDGER_HEADER, type RawResponse, type Transport, TRY_MS } from "./transport.js";
+import {
+  type Exchange,
+  LEDGER_HEADER,
+  type NoResponse,
+  type RawResponse,
+  type Transport,
+  TRY_MS,
+} from "./transport.js";
 import type { Wire } from "./wire.js";
 
 export interface Request extends Exchange {
@@ -69,68 +76,72 @@ export class Http {
 
   /** Tries until there is a successful response, a lasting error, or the scope is aborted. */
   async send<Body>(request: Request, scope: Scope): Promise<Reply<Body>> {
+    let repeated = false;
     try {
-      return await this.#sendWithRetries(request, scope);
+      for (let tries = 1; ; repeated = true) {
+        let result;
+        try {
+          result = await this.#exchange(request, scope, tries);
+          if ("status" in result) return this.#toReply(request, scope, result, repeated);
+        } catch (thrown) {
+          if (scope.signal.aborted || !(thrown instanceof ActaError)) throw thrown;
+          const retryAfter = result && "status" in result ? result.headers["retry-after"] : undefined;
+          await this.#recover(
+            request,
+            scope,
+            { error: thrown, why: "unknown" },
+            tries++,
+            Number(retryAfter) * 1000 || 0,
+          );
+          continue;
+        }
+        // These retries cannot go on for ever, because each uses up one kept-alive socket.
+        if (result.why === "stale") request.onDoubt?.();
+        else await this.#recover(request, scope, result, tries++);
+      }
     } finally {
       if (this.#reported === request) this.#reported = undefined;
     }
   }
 
-  async #sendWithRetries<Body>(request: Request, scope: Scope): Promise<Reply<Body>> {
-    let repeated = false;
-    for (let tries = 1; ; repeated = true) {
-      let error: ActaError;
-      let unsent = false;
-      let retryAfterMs = 0;
-      try {
-        const tryMs =
-          request.firstTryMs && Math.min(request.firstTryMs * 2 ** Math.max(tries - SHORT_TRIES, 0), TRY_MS);
-        const result = await this.#exchange(
-          Object.assign({ ledger: this.ledger ?? "unknown" }, request, tryMs && { tryMs }),
-          scope,
-        );
-        if ("status" in result) {
-          if (!result.isOfTest) this.ledger ??= result.headers[LEDGER_HEADER];
-          retryAfterMs = Number(result.headers["retry-after"]) * 1000 || 0;
-          const body = (request.answersInText && result.status === 200 ? undefined : this.#read(result)) as Body;
-          this.#reported = undefined;
-          scope.outage = undefined;
-          return { body, headers: result.headers, repeated };
-        }
-        // These retries cannot go on for ever, because each uses up one kept-alive socket.
-        if (result.why === "stale") {
-          request.onDoubt?.();
-          continue;
-        }
-        error = result.error;
-        unsent = result.why === "unsent";
-      } catch (thrown) {
-        if (scope.signal.aborted || !(thrown instanceof ActaError)) throw thrown;
-        error = thrown;
-      }
-      if (!unsent && !isRefusal(error)) request.onDoubt?.();
-      const isSafe = unsent || !request.unrepeatable;
-      const isOutage = error instanceof UnavailableError;
-      const retries = request.retry ? request.retry(error, tries) : isSafe && isOutage;
-      const backoffMs = Math.min(FIRST_PAUSE_MS * 2 ** (tries++ - 1), MAX_PAUSE_MS);
-      const pauseMs = Math.min(retryAfterMs, MAX_PAUSE_MS) + backoffMs * (0.5 + Math.random() / 2);
-      if (retries || (isOutage && request.hasFallback)) this.#report(request, scope, error, pauseMs);
-      if (!retries) throw error;
-      await pause(pauseMs, scope.signal);
-    }
+  #toReply<Body>(request: Request, scope: Scope, response: RawResponse, repeated: boolean): Reply<Body> {
+    const { status, headers, isOfTest } = response;
+    if (!isOfTest) this.ledger ??= headers[LEDGER_HEADER];
+    const body = (request.answersInText && status === 200 ? undefined : this.#read(response)) as Body;
+    this.#reported = undefined;
+    scope.outage = undefined;
+    return { body, headers, repeated };
   }
 
-  #exchange(request: Request, scope: Scope): ReturnType<Transport["exchange"]> {
+  /** Waits for the next try, or throws if there must be none. */
+  #recover(request: Request, scope: Scope, { error, why }: NoResponse, tries: number, retryAfterMs = 0): Promise<void> {
+    if (why !== "unsent" && !isRefusal(error)) request.onDoubt?.();
+    const isSafe = why === "unsent" || !request.unrepeatable;
+    const isOutage = error instanceof UnavailableError;
+    const retries = request.retry ? request.retry(error, tries) : isSafe && isOutage;
+    const backoffMs = Math.min(FIRST_PAUSE_MS * 2 ** (tries - 1), MAX_PAUSE_MS);
+    const pauseMs = Math.min(retryAfterMs, MAX_PAUSE_MS) + backoffMs * (0.5 + Math.random() / 2);
+    if (retries || (isOutage && request.hasFallback)) this.#report(request, scope, error, pauseMs);
+    if (!retries) throw error;
+    return pause(pauseMs, scope.signal);
+  }
+
+  #exchange(request: Request, scope: Scope, tries: number): ReturnType<Transport["exchange"]> {
+    const { method, path, body, upload, receive, headers, heldMs = 0, unrepeatable, firstTryMs } = request;
+    const tryMs = firstTryMs ? Math.min(firstTryMs * 2 ** Math.max(tries - SHORT_TRIES, 0), TRY_MS) : request.tryMs;
+    // Requests have many shapes. A copy with always the same one keeps the transports' code fast.
+    const ledger = this.ledger ?? "unknown";
+    const exchange = { method, path, body, upload, receive, headers, ledger, tryMs, heldMs, unrepeatable };
     let lookup: string | undefined;
-    const answer = this.transport.exchange(request, scope.signal, (pending) => (scope.lookup = lookup = pending));
+    const answer = this.transport.exchange(exchange, scope.signal, (pending) => (scope.lookup = lookup = pending));
     // A file or a large batch takes its time.
-    if (request.upload || request.receive) return answer;
-    const expectedMs = (request.heldMs ?? 0) + Math.max((request.tryMs ?? 0) - TRY_MS, 0);
-    const cancel = startTimer(expectedMs + SILENCE_MS, () => {
+    if (upload || receive) return answer;
+    const cancel = startTimer(heldMs + Math.max((tryMs ?? 0) - TRY_MS, 0) + SILENCE_MS, () => {
       const error = new UnavailableError(lookup ?? `${this.transport.host} does not answer`);
       this.#noteOutage(request, scope, error, SILENCE_MS);
     });
-    return answer.finally(cancel);
+    answer.then(cancel, cancel);
+    return answer;
   }
 
   #report(request: Request, scope: Scope, error: ActaError, waitedMs: number): void {

@@ -98,7 +98,9 @@ export function newEnqueueKey(): string {
   const nowMs = Math.trunc(Math.abs(Date.now())) % 16 ** 12 || 0;
   // Cheaper than `randomBytes`, because Node.js draws many at once. A UUID's first and last groups are wholly random.
   const uuid = randomUUID();
-  return `acta-${nowMs.toString(16).padStart(12, "0")}-${uuid.slice(0, 8)}${uuid.slice(-12)}`;
+  // V8 is slow to write a number beyond 32 bits in hexadecimal.
+  const hex = (half: number) => half.toString(16).padStart(6, "0");
+  return `acta-${hex((nowMs / 16 ** 6) | 0)}${hex(nowMs & 0xffffff)}-${uuid.slice(0, 8)}${uuid.slice(-12)}`;
 }
 
 /** An idempotency key as a header. It is escaped as by the Python client, so that both send the same for one key. */

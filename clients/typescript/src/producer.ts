@@ -131,8 +131,9 @@ export class Producer {
 
   async #post(queue: string, ...[items, scope, key, shared]: Parameters<Post>): Promise<Added[]> {
     // First, so that an invalid key is refused before any upload.
-    const headers = { "idempotency-key": keyHeader(key ?? newEnqueueKey()), ...(shared ? {} : traceHeaders()) };
-    Object.assign(headers, bareNamesHeader(items.find(({ givenQueue }) => givenQueue !== queue)?.givenQueue));
+    const headers = { "idempotency-key": key === undefined ? newEnqueueKey() : keyHeader(key) };
+    const bareNames = bareNamesHeader(items.find(({ givenQueue }) => givenQueue !== queue)?.givenQueue);
+    Object.assign(headers, !shared && traceHeaders(), bareNames);
     if (items.some(({ files }) => files)) await uploadInputs(this.http.send.bind(this.http), queue, items, scope, key);
     const path = `/queues/${queue}/items${shared && items.length > 1 ? "?shared=true" : ""}`;
     const json = `{"items":${formatItems(items)}}`;

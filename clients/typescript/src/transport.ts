@@ -20,7 +20,7 @@ export interface Exchange {
   /** How long the server may hold the request on purpose. It adds to the bounds of a try. */
   heldMs?: number | undefined;
   /** A repeat could apply the request twice, so it must not be sent on a connection that may be stale. */
-  unrepeatable?: boolean;
+  unrepeatable?: boolean | undefined;
 }
 
 export interface RawResponse {
