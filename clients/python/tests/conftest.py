@@ -10,7 +10,6 @@ import acta
 import acta.testing
 import robots
 from acta._transport import private
-from acta._transport.endpoint import Endpoint
 from acta._worker.signs import Signs
 from deploys import App
 from support import BINARY, TIMEOUT, Server, restore_signals, servers_of
@@ -112,11 +111,18 @@ def plain(client):
     return client.queue(f"plain/q{uuid.uuid4().hex[:12]}")
 
 
+@pytest.fixture(scope="session")
+def ledger_id(server):
+    with acta.Client(server.url) as client:
+        client.schedules()
+        return client._http.endpoint.ledger_id
+
+
 @pytest.fixture
-def proxy(server):
+def proxy(server, ledger_id):
     with closing(Proxy(server.url)) as proxy:
-        # An earlier test may have killed a worker that used this port. A report of that would be a request too many.
-        signs = Signs(Endpoint(proxy.url, None).place())
+        # An earlier test may have killed a worker of this ledger. A report of that would be a request too many.
+        signs = Signs(ledger_id)
         for worker in signs.dead():
             signs.take_down(worker)
         yield proxy

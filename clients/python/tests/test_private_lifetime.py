@@ -190,3 +190,28 @@ os._exit(0)
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=TIMEOUT)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+SUCCESSOR = """
+import acta
+worker = acta.Worker(acta.Client().queue("plain/q"))
+worker.handler(lambda item: "resumed")
+worker.run(wait=0)
+"""
+
+
+@pytest.mark.parametrize("provider", ["sqlite", "postgres"])
+def test_a_worker_that_dies_with_its_server_is_found_from_elsewhere(start, tmp_path, monkeypatch, provider):
+    with database(provider, tmp_path) as url:
+        monkeypatch.setenv("ACTA_URL", url)
+        app = start(WORKER.replace("max_attempts=1", "max_attempts=3"))
+        app.stdout.readline()
+        (server,) = servers_of(app.pid)
+        app.send_signal(signal.SIGSTOP)
+        os.kill(server, signal.SIGKILL)
+        app.kill()
+        app.wait()
+        (release := tmp_path / "next-release").mkdir()
+        respelt = "sqlite:../shop.db" if provider == "sqlite" else url.replace("postgres:", "postgresql+psycopg:", 1)
+        run(sys.executable, "-c", SUCCESSOR, cwd=release, ACTA_URL=respelt)
+        assert '"output":"resumed"' in job()

@@ -4,7 +4,6 @@ import os
 import ssl
 from base64 import b64encode
 from collections.abc import Callable
-from hashlib import sha256
 from urllib.parse import unquote_to_bytes
 
 import httpx
@@ -17,6 +16,11 @@ from .private import PRIVATE_URL, Outboxes, PrivateServer, is_database_url, priv
 from .proxies import find_proxy
 
 DEFAULT_URL = "http://127.0.0.1:7878"
+
+
+class Secret(str):
+    def __repr__(self) -> str:
+        return "<Secret>"
 
 
 class Endpoint:
@@ -95,11 +99,15 @@ class Endpoint:
             return "the private server"
         return self._url.netloc.decode() + (f" through the proxy {self._proxy.netloc.decode()}" if self._proxy else "")
 
-    def place(self) -> str:
-        """A digest that the workers of one server and token share. A token can report only its own workers."""
-        if private := self.private:
-            return private.place
-        return sha256(f"{self.url} {self.headers().get('Authorization', '')}".encode()).hexdigest()
+    @property
+    def ledger_id(self) -> str | None:
+        """Once the server has told it."""
+        return self.ledger_ids.get(private.place if (private := self.private) else self.url)
+
+    def circle(self, ledger: str) -> str:
+        """What the workers share that can report each other's deaths. A token can report only its own workers."""
+        credentials = self.headers()["Authorization"] if self._url.userinfo else self._token.strip()
+        return Secret(f"{ledger} {credentials}" if credentials else ledger)
 
     def proxy(self, trust: Callable[[], ssl.SSLContext]) -> httpx.Proxy | None:
         """The proxy, as an object whose `repr` hides the password."""

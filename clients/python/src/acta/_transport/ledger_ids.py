@@ -5,6 +5,10 @@ from .._model.exchange import Response
 _HEADER = "acta-ledger"
 
 
+def ledger_of(response: Response) -> str | None:
+    return response.headers.get(_HEADER)
+
+
 class LedgerIds:
     """By the address of the server. A client has several only if Django's test runner changes its database."""
 
@@ -19,7 +23,7 @@ class LedgerIds:
 
     def note(self, place: str, response: Response) -> Response:
         if place not in self._ids:
-            self.learn(place, response.headers.get(_HEADER))
+            self.learn(place, ledger_of(response))
         return response
 
     def learn(self, place: str, found: str | None) -> None:

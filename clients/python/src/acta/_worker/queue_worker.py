@@ -220,7 +220,8 @@ class QueueWorker:
     def post_claim(self, path: str, body: dict[str, Any], claim: Claim, **options: Any) -> Response:
         if path.endswith("/claim"):
             body = {**body, "protocol": _PROTOCOL}
-        self.life.await_first_look()
+        if not self.is_closed:
+            self.life.prepare_claim(claim.retry_while)
         options.setdefault("timeout", _FIRST_TRY + (LONG_POLL if "wait" in body else 0))
         headers = claim.headers | self.life.headers
         with Untraced():
@@ -293,6 +294,7 @@ class QueueWorker:
         options.setdefault("timeout", _HEARTBEAT_TIMEOUT)
         with Untraced():
             response = self.post(f"{self.path}/heartbeat", body, headers=headers, **options)
+        self.life.note_answer(response)
         if "Acta-Stuck-Handlers" in headers:
             self._may_be_listed_as_stuck = stuck > 0
         results = list(zip(attempts, response.json()["results"], strict=True))
@@ -489,6 +491,7 @@ class QueueWorker:
                     self.renew(attempts[start : start + MAX_PER_REQUEST], timeout=timeout, retry_while=lambda: False)
                 warned, silences = False, silences if monotonic() - sent >= _SHORT_HEARTBEAT else 0
             except Exception as error:  # The thread must survive, or every lease would expire.
+                self.life.note_failure()
                 if was_silent := monotonic() - sent >= timeout:
                     silences, self._next_heartbeat = silences + 1, 0.0
                 if attempts and not warned and not (was_silent and silences == 1):

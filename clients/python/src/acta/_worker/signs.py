@@ -44,7 +44,7 @@ def _machine() -> str:
 
 
 class Signs:
-    """The signs of the workers that use one server. A sign that is missing or unreadable proves nothing."""
+    """The signs of the workers that use one ledger. A sign that is missing or unreadable proves nothing."""
 
     def __init__(self, place: str) -> None:
         self._folders: list[Path] = []
