@@ -5,12 +5,12 @@ import globals from "globals";
 import typescript from "typescript-eslint";
 
 const TIMERS = ["Timeout", "Interval", "Immediate"].flatMap((kind) => [`set${kind}`, `clear${kind}`]);
-const message = "Import it from timers.ts, because tests may fake the global one.";
+const message = "Import it from runtime/timers.ts, because tests may fake the global one.";
 
 const DIRECTIONS = [
   {
     // `Client.worker` creates a worker, and the package's entry points export everything.
-    target: ["src/!(client|index|testing).ts", "src/!(worker|testing)/**"],
+    target: ["src/!(index|testing).ts", "src/clients/!(client).ts", "src/!(clients|worker|testing)/**"],
     from: "src/worker",
     message: "Producers must not depend on the worker. Move what both need out of worker/.",
   },
@@ -18,6 +18,12 @@ const DIRECTIONS = [
     target: ["src/!(testing).{ts,mts}", "src/!(testing)/**"],
     from: ["src/testing", "src/testing.ts"],
     message: "Only the test kit may use the test kit.",
+  },
+  {
+    target: "src/runtime",
+    from: "src",
+    except: ["./runtime", "./model"],
+    message: "Every folder uses runtime/, so it may depend only on the model.",
   },
 ];
 

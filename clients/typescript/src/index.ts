@@ -1,3 +1,14 @@
+export type { Attachment } from "./attachments/attachment.js";
+export type { Attachments, SaveOptions } from "./attachments/attachments.js";
+export type { NewAttachment } from "./attachments/source.js";
+export { type ActionOptions, Client, type ClientOptions, type LinkOptions } from "./clients/client.js";
+export type { FindOptions, Queue } from "./clients/queue.js";
+export { encryption, type EncryptionOptions, type Enqueue, type Middleware } from "./hooks/middleware.js";
+export { defineJob, type JobDefinition, type JobSpecification } from "./items/definition.js";
+export type { Added, EnqueueOptions, Staged, TransactionOptions } from "./items/enqueued.js";
+export type { Item, JobDefaults, JobOptions, NamedItem, RunOptions } from "./items/items.js";
+export type { Metadata } from "./items/metadata.js";
+export type { Schema } from "./items/schema.js";
 export type {
   ActiveJob,
   Children,
@@ -7,14 +18,7 @@ export type {
   StepContext,
   StepOptions,
   WaitOptions,
-} from "./active-job.js";
-export type { Attachment } from "./attachments/attachment.js";
-export type { Attachments, SaveOptions } from "./attachments/attachments.js";
-export type { NewAttachment } from "./attachments/source.js";
-export type { CallOptions } from "./bounds.js";
-export { type ActionOptions, Client, type ClientOptions, type LinkOptions } from "./client.js";
-export { defineJob, type JobDefinition, type JobSpecification } from "./definition.js";
-export type { Added, EnqueueOptions, Staged, TransactionOptions } from "./enqueued.js";
+} from "./model/active-job.js";
 export {
   ActaError,
   ApiError,
@@ -30,9 +34,8 @@ export {
   TimeoutError,
   UnavailableError,
   ValidationError,
-} from "./errors.js";
-export { BusinessError, type FailureOptions, StepTimeoutError, SystemError } from "./failures.js";
-export type { Item, JobDefaults, JobOptions, NamedItem, RunOptions } from "./items.js";
+} from "./model/errors.js";
+export { BusinessError, type FailureOptions, StepTimeoutError, SystemError } from "./model/failures.js";
 export type {
   ChildCounts,
   Failure,
@@ -44,17 +47,14 @@ export type {
   LinkedJob,
   LinkStatus,
   Retried,
-} from "./job.js";
-export { JobFailedError } from "./job.js";
-export type { Stored } from "./json.js";
-export type { Logger } from "./logger.js";
-export type { KeyOptions } from "./lookup.js";
-export type { Metadata } from "./metadata.js";
-export { encryption, type EncryptionOptions, type Enqueue, type Middleware } from "./middleware.js";
-export type { FindOptions, Queue } from "./queue.js";
-export type { Schedule, ScheduleOptions } from "./schedules.js";
-export type { Schema } from "./schema.js";
-export type { Duration, Time } from "./time.js";
+} from "./model/job.js";
+export { JobFailedError } from "./model/job.js";
+export type { Stored } from "./model/json.js";
+export type { Duration, Time } from "./model/time.js";
+export type { KeyOptions } from "./producing/lookup.js";
+export type { Schedule, ScheduleOptions } from "./producing/schedules.js";
+export type { CallOptions } from "./runtime/bounds.js";
+export type { Logger } from "./runtime/logger.js";
 export type { Connection, Dialect, QueryFunction } from "./transaction/connection.js";
 export type { BatchHandler, BatchOptions, BatchResults, FailureHandler, Handler } from "./worker/handlers.js";
 export type { Isolation } from "./worker/isolation/options.js";

@@ -3,23 +3,23 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { bounded, CALL_OPTIONS, type CallOptions } from "./bounds.js";
-import { Client, defaultUrl } from "./client.js";
-import type { JobDefinition } from "./definition.js";
-import { ActaError, refuseUnknown } from "./errors.js";
-import type { Job, JobRef } from "./job.js";
-import type { Middleware } from "./middleware.js";
-import { checkChoice, jobPath } from "./names.js";
+import { Client, defaultUrl } from "./clients/client.js";
+import type { Queue } from "./clients/queue.js";
+import type { Middleware } from "./hooks/middleware.js";
+import type { JobDefinition } from "./items/definition.js";
+import type { Fixed } from "./items/schema.js";
+import { ActaError, refuseUnknown } from "./model/errors.js";
+import type { Job, JobRef } from "./model/job.js";
+import { checkChoice, jobPath } from "./model/names.js";
+import { type Duration, milliseconds } from "./model/time.js";
 import { findBinary } from "./private-server/binary.js";
 import { Launched } from "./private-server/launcher.js";
-import type { Queue } from "./queue.js";
-import type { Fixed } from "./schema.js";
+import { bounded, CALL_OPTIONS, type CallOptions } from "./runtime/bounds.js";
 import { Clock } from "./testing/clock.js";
 import { Driver, type TestRun, type TestRunOptions, type Workers } from "./testing/driver.js";
 import { assertEnqueued, type Expected } from "./testing/enqueued.js";
 import { install } from "./testing/interception.js";
 import { ledgerAt, OTHER_SERVERS, TestLedger } from "./testing/ledger.js";
-import { type Duration, milliseconds } from "./time.js";
 
 export type { TestRun, TestRunOptions };
 

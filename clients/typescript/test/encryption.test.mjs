@@ -7,7 +7,7 @@ import { BusinessError, Client, defineJob, encryption, ValidationError } from "a
 import Sqlite from "better-sqlite3";
 import { drizzle } from "drizzle-orm/better-sqlite3";
 import * as v from "valibot";
-import { decode } from "../dist/json.js";
+import { decode } from "../dist/model/json.js";
 import { connect, ddl, migrate, postgresDatabase } from "./databases.mjs";
 import {
   all,

@@ -22,7 +22,7 @@ async function run(context, name, more) {
 }
 
 async function writeRecipe(context) {
-  const [, source] = /\/\/ sentry\.ts\n([^]*?)```/.exec(docComments("middleware.ts"));
+  const [, source] = /\/\/ sentry\.ts\n([^]*?)```/.exec(docComments("hooks/middleware.ts"));
   const folder = temporaryFolder(context);
   symlinkSync(join(PACKAGE, "node_modules"), join(folder, "node_modules"), "junction");
   writeFileSync(join(folder, "recipe.mjs"), (await transform(source, { loader: "ts" })).code);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { runInNewContext } from "node:vm";
-import { clip, decode, encode } from "../dist/json.js";
-import { milliseconds, moment } from "../dist/time.js";
+import { clip, decode, encode } from "../dist/model/json.js";
+import { milliseconds, moment } from "../dist/model/time.js";
 import { test } from "./support.mjs";
 
 test("only integers outside the safe range become bigints", () => {

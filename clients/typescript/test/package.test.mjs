@@ -50,7 +50,7 @@ test("a database test fails without its server, and names the variable", async (
 test("the examples compile, and print what they say", { full: true }, async (context) => {
   const manual = [
     read("../../docs/reference/typescript.md"),
-    docComments("middleware.ts"),
+    docComments("hooks/middleware.ts"),
     read("test/examples.md"),
   ].join("\n");
   const examples = [...manual.matchAll(/```ts\n(?:\/\/ ([\w.]+)\.ts\n)?([^]*?)```\n(?:\n```text\n([^]*?)```)?/g)];

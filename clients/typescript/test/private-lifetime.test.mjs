@@ -94,7 +94,7 @@ const HUNG = "logged: the private server has died (killed, because it had hung);
 /** The client's ticks come sooner, and each still counts for its usual time. */
 const QUICK_TICKS = `
   import { createRequire } from "node:module";
-  const timers = createRequire(process.cwd() + "/")("./dist/timers.js");
+  const timers = createRequire(process.cwd() + "/")("./dist/runtime/timers.js");
   let ticks = 0;
   timers.setInterval = (tick, ms) => setInterval(() => (ticks++, tick()), ms / 5);`;
 

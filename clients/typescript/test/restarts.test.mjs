@@ -13,7 +13,7 @@ const PAST_CHECKS_MS = 300;
 // The client's clock stands still, so that the 5 seconds after a stop never pass.
 const NEVER_LATE = `
   import { createRequire } from "node:module";
-  createRequire(process.cwd() + "/")("./dist/timers.js").performance.now = () => 0;`;
+  createRequire(process.cwd() + "/")("./dist/runtime/timers.js").performance.now = () => 0;`;
 const WEB_SERVER = `
   import { createServer } from "node:http";
   const web = createServer((_, response) => {

@@ -126,7 +126,7 @@ export async function eventually(condition) {
 
 /** Lets `context.mock.timers` drive the client's own timeouts, which ignore fake timers otherwise. */
 export function fakeClientTimeouts(context) {
-  const timers = createRequire(import.meta.url)("../dist/timers.js");
+  const timers = createRequire(import.meta.url)("../dist/runtime/timers.js");
   context.mock.timers.enable({ apis: ["setTimeout"] });
   for (const name of ["setTimeout", "clearTimeout"]) context.mock.method(timers, name, globalThis[name]);
 }

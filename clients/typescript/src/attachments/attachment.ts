@@ -1,7 +1,7 @@
 // A job's file, and the ledger's rules for it.
 
-import { ValidationError } from "../errors.js";
-import type { Wire } from "../wire.js";
+import { ValidationError } from "../model/errors.js";
+import type { Wire } from "../model/wire.js";
 
 /** A file that is stored with a job: an input, or a result of one of its claims. */
 export interface Attachment {

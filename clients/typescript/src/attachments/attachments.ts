@@ -1,10 +1,10 @@
 import { mkdir } from "node:fs/promises";
 import type { Readable } from "node:stream";
-import { bounded, CALL_OPTIONS, type CallOptions, type Scope } from "../bounds.js";
-import { AttachmentError, refuseUnknown, ValidationError } from "../errors.js";
-import { get, type Page, type Send } from "../http.js";
-import type { Sink } from "../streaming.js";
-import type { Wire } from "../wire.js";
+import { AttachmentError, refuseUnknown, ValidationError } from "../model/errors.js";
+import type { Wire } from "../model/wire.js";
+import { bounded, CALL_OPTIONS, type CallOptions, type Scope } from "../runtime/bounds.js";
+import { get, type Page, type Send } from "../transport/http.js";
+import type { Sink } from "../transport/streaming.js";
 import { type Attachment, fold, MAX_FILE_BYTES, refuseCollisions, toAttachment } from "./attachment.js";
 import { pathIn, toStream, writeWhole } from "./destinations.js";
 import { download } from "./download.js";

@@ -4,8 +4,8 @@ import { randomUUID } from "node:crypto";
 import { open, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { Readable } from "node:stream";
-import { AttachmentError } from "../errors.js";
-import type { Sink } from "../streaming.js";
+import { AttachmentError } from "../model/errors.js";
+import type { Sink } from "../transport/streaming.js";
 import { type Attachment, faultOfName } from "./attachment.js";
 
 /** The server has checked the name, but this machine's files must not depend on that. */

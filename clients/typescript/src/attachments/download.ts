@@ -1,10 +1,10 @@
 // Reads one file of a job, checks it, and goes on after a broken connection.
 
 import { createHash } from "node:crypto";
-import type { Scope } from "../bounds.js";
-import { AttachmentError } from "../errors.js";
-import { get, type Send } from "../http.js";
-import type { Sink } from "../streaming.js";
+import { AttachmentError } from "../model/errors.js";
+import type { Scope } from "../runtime/bounds.js";
+import { get, type Send } from "../transport/http.js";
+import type { Sink } from "../transport/streaming.js";
 import type { Attachment } from "./attachment.js";
 
 // The server ends a damaged file early, which looks like a broken connection. Only repeats tell them apart.

@@ -4,9 +4,9 @@ import { open, stat } from "node:fs/promises";
 import { basename, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { isUint8Array } from "node:util/types";
-import { AttachmentError, refuseUnknown, ValidationError } from "../errors.js";
-import { messageOf } from "../thrown.js";
-import { setImmediate } from "../timers.js";
+import { AttachmentError, refuseUnknown, ValidationError } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
+import { setImmediate } from "../runtime/timers.js";
 import { faultOfName, MAX_FILE_BYTES, MAX_FILES, refuseCollisions } from "./attachment.js";
 
 /**

@@ -1,10 +1,10 @@
 // Sends files: the inputs of new items, and the results of a claim.
 
 import { createHash, randomUUID } from "node:crypto";
-import type { Scope } from "../bounds.js";
-import { type Query, type Request, type Send, withQuery } from "../http.js";
-import type { CheckedItem } from "../items.js";
-import type { Wire } from "../wire.js";
+import type { CheckedItem } from "../items/items.js";
+import type { Wire } from "../model/wire.js";
+import type { Scope } from "../runtime/bounds.js";
+import { type Query, type Request, type Send, withQuery } from "../transport/http.js";
 import { chunksOf, measure, type MeasuredSource } from "./source.js";
 
 // An upload that always breaks near its end keeps moving, and must still reach the call's timeout.

@@ -1,7 +1,7 @@
 // Chooses a client's keys.
 
-import { ValidationError } from "../errors.js";
-import { messageOf } from "../thrown.js";
+import { ValidationError } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
 import { Cipher } from "./cipher.js";
 import { parseKeys } from "./keys.js";
 import { parsePointers } from "./readable.js";

@@ -1,8 +1,8 @@
 // Puts values into the envelope that all clients share, and takes them out. docs/reference/encryption.md describes it.
 
-import { brand } from "../copies.js";
-import { ActaError, DecryptionError } from "../errors.js";
-import { checkSize, decode, encode, isRecord } from "../json.js";
+import { ActaError, DecryptionError } from "../model/errors.js";
+import { checkSize, decode, encode, isRecord } from "../model/json.js";
+import { brand } from "../runtime/copies.js";
 import type { Key } from "./keys.js";
 import { hasTrueCopies, MEMBER, type Path, pick } from "./readable.js";
 

@@ -1,7 +1,7 @@
 // Keys, and the cryptography of an envelope's data.
 
 import { createCipheriv, createDecipheriv, createHmac, createSecretKey, hkdfSync, type KeyObject } from "node:crypto";
-import { ValidationError } from "../errors.js";
+import { ValidationError } from "../model/errors.js";
 
 const ALGORITHM = "aes-256-gcm";
 const KEY_BYTES = 32;

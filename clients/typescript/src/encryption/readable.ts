@@ -1,7 +1,7 @@
 // The copies of a payload's fields that an envelope leaves readable.
 
-import { ValidationError } from "../errors.js";
-import { isRecord } from "../json.js";
+import { ValidationError } from "../model/errors.js";
+import { isRecord } from "../model/json.js";
 
 /** The member that makes an object an envelope. All its others are readable copies. */
 export const MEMBER = "acta.encrypted";

@@ -1,11 +1,11 @@
 // Tells a private server of the SQLite outboxes that a client writes to. It relays them, and records them for workers.
 
-import { ApiError } from "../errors.js";
-import type { Http, Request } from "../http.js";
-import { untraced } from "../opentelemetry.js";
-import { messageOf } from "../thrown.js";
-import { startTimer } from "../time.js";
-import { performance } from "../timers.js";
+import { untraced } from "../hooks/opentelemetry.js";
+import { ApiError } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
+import { startTimer } from "../model/time.js";
+import { performance } from "../runtime/timers.js";
+import type { Http, Request } from "../transport/http.js";
 import type { PrivateTransport } from "./transport.js";
 
 // An outbox must work while the ledger is away, or is locked by the caller's own transaction.

@@ -1,8 +1,8 @@
 // Finds the `orchestrator` binary.
 
 import { basename, resolve } from "node:path";
-import { load, MissingPackage, ownFolders } from "../packages.js";
-import { messageOf } from "../thrown.js";
+import { messageOf } from "../model/thrown.js";
+import { load, MissingPackage, ownFolders } from "../runtime/packages.js";
 import { VERSION } from "../version.js";
 
 export interface Binary {

@@ -1,10 +1,17 @@
 // One connection to a private server, which carries all calls of a thread at once. It connects when a call needs it.
 
 import type { Socket } from "node:net";
-import { onAbort, type Signal } from "../bounds.js";
-import { ActaError, UnavailableError } from "../errors.js";
-import { clearInterval, nextTick, setInterval } from "../timers.js";
-import { type Address, type Exchange, type NoResponse, PRIVATE_HOST, type RawResponse, tryMsOf } from "../transport.js";
+import { ActaError, UnavailableError } from "../model/errors.js";
+import { onAbort, type Signal } from "../runtime/bounds.js";
+import { clearInterval, nextTick, setInterval } from "../runtime/timers.js";
+import {
+  type Address,
+  type Exchange,
+  type NoResponse,
+  PRIVATE_HOST,
+  type RawResponse,
+  tryMsOf,
+} from "../transport/transport.js";
 import { connect, NO_UPGRADE } from "./connection.js";
 import { outsideCalls } from "./context.js";
 import { callFrame, cancelFrame } from "./frames.js";

@@ -1,7 +1,7 @@
 // The way from one thread to a private server that is running.
 
-import { HttpTransport } from "../http-transport.js";
-import type { Address, Transport } from "../transport.js";
+import { HttpTransport } from "../transport/http-transport.js";
+import type { Address, Transport } from "../transport/transport.js";
 import { Channel, type Owner, PING } from "./channel.js";
 
 /** Calls take the channel. Files take HTTP, on connections of their own, so that they hold up nothing. */

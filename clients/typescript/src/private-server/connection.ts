@@ -1,7 +1,7 @@
 // The socket of a channel. It asks for the upgrade from HTTP, and then reads answers.
 
 import net from "node:net";
-import type { Address, RawResponse } from "../transport.js";
+import type { Address, RawResponse } from "../transport/transport.js";
 import { AnswerReader } from "./frames.js";
 
 export interface Listener {

@@ -4,7 +4,7 @@
 //   Answer   [7,200,{"content-type":"application/json"},11]
 //   Cancel   [7]
 
-import { type Exchange, LEDGER_HEADER, type RawResponse } from "../transport.js";
+import { type Exchange, LEDGER_HEADER, type RawResponse } from "../transport/transport.js";
 
 type AnswerLine = [number: number, status: number, headers: RawResponse["headers"], length: number];
 

@@ -2,7 +2,7 @@
 
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
-import { messageOf } from "../thrown.js";
+import { messageOf } from "../model/thrown.js";
 import type { Binary } from "./binary.js";
 import { type Started, startProcess } from "./process.js";
 

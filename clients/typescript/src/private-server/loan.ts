@@ -1,8 +1,8 @@
 // Lets an isolated handler's process use its worker's private server. Each would otherwise need a process and a
 // connection of its own.
 
-import { shared } from "../copies.js";
-import type { Address } from "../transport.js";
+import { shared } from "../runtime/copies.js";
+import type { Address } from "../transport/transport.js";
 import type { StartFailure } from "./launcher.js";
 
 export interface Lender {

@@ -1,7 +1,7 @@
 // Marks the programs that handlers start, so that the private server can end them if this process is killed.
 
 import { randomBytes } from "node:crypto";
-import { shared } from "../copies.js";
+import { shared } from "../runtime/copies.js";
 import { lenders } from "./loan.js";
 
 export const MARK_VARIABLE = "ACTA_WORKER_MARK";

@@ -1,10 +1,10 @@
 // The process's private server for one ledger. All clients with that ledger and the same `relay` share it, and it
 // replaces a child that dies or hangs.
 
-import { shared } from "../copies.js";
-import type { Logger } from "../logger.js";
-import { clearInterval, setInterval } from "../timers.js";
-import type { Address } from "../transport.js";
+import { shared } from "../runtime/copies.js";
+import type { Logger } from "../runtime/logger.js";
+import { clearInterval, setInterval } from "../runtime/timers.js";
+import type { Address } from "../transport/transport.js";
 import { VERSION } from "../version.js";
 import { type Binary, findBinary } from "./binary.js";
 import type { Owner } from "./channel.js";

@@ -1,10 +1,10 @@
 // Sends a client's requests to its private server, which the first request starts.
 
-import { onAbort, type Signal } from "../bounds.js";
-import { ActaError, UnavailableError } from "../errors.js";
-import type { Logger } from "../logger.js";
-import { startTimer } from "../time.js";
-import { type Address, type NoResponse, PRIVATE_HOST, type Transport, TRY_MS } from "../transport.js";
+import { ActaError, UnavailableError } from "../model/errors.js";
+import { startTimer } from "../model/time.js";
+import { onAbort, type Signal } from "../runtime/bounds.js";
+import type { Logger } from "../runtime/logger.js";
+import { type Address, type NoResponse, PRIVATE_HOST, type Transport, TRY_MS } from "../transport/transport.js";
 import type { StartFailure } from "./launcher.js";
 import { type Outbox, PrivateServer } from "./server.js";
 

@@ -1,9 +1,9 @@
 import { AsyncResource } from "node:async_hooks";
-import { onAbort, type Scope } from "../bounds.js";
-import type { Added } from "../enqueued.js";
-import type { Request } from "../http.js";
-import type { CheckedItem } from "../items.js";
-import { activeTraceparent } from "../tracing.js";
+import { activeTraceparent } from "../hooks/tracing.js";
+import type { Added } from "../items/enqueued.js";
+import type { CheckedItem } from "../items/items.js";
+import { onAbort, type Scope } from "../runtime/bounds.js";
+import type { Request } from "../transport/http.js";
 
 /**
  * Sends items in one request under an idempotency key, by default a new one. With `shared`, the request has no trace

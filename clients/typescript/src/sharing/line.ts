@@ -1,10 +1,10 @@
 // The single enqueues of one lane, or those of a queue that have none. Calls that come while a request is in flight
 // wait for it, and then go together. Lanes do not share, so that a locked one holds up only its own callers.
 
-import type { Scope } from "../bounds.js";
-import type { Added } from "../enqueued.js";
-import type { CheckedItem } from "../items.js";
-import { clearTimeout, setImmediate, setTimeout } from "../timers.js";
+import type { Added } from "../items/enqueued.js";
+import type { CheckedItem } from "../items/items.js";
+import type { Scope } from "../runtime/bounds.js";
+import { clearTimeout, setImmediate, setTimeout } from "../runtime/timers.js";
 import { Caller, type Post } from "./caller.js";
 import { MAX_WAIT_IN_LANE_MS, SharedRequest } from "./request.js";
 

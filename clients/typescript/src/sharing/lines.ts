@@ -1,8 +1,8 @@
 // Lets a client's concurrent enqueues share requests, where each gets the result that it would get alone.
 
-import type { Scope } from "../bounds.js";
-import type { Added } from "../enqueued.js";
-import type { CheckedItem } from "../items.js";
+import type { Added } from "../items/enqueued.js";
+import type { CheckedItem } from "../items/items.js";
+import type { Scope } from "../runtime/bounds.js";
 import type { Post } from "./caller.js";
 import { Line } from "./line.js";
 

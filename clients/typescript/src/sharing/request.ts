@@ -1,12 +1,12 @@
 // One request for several callers, and how each gets an answer of its own if that request fails.
 
-import { CallSignal, onAbort, type Scope } from "../bounds.js";
-import { type ActaError, ApiError, UnavailableError } from "../errors.js";
-import { isRefusal } from "../http.js";
-import { newEnqueueKey } from "../names.js";
-import { untraced } from "../opentelemetry.js";
-import { messageOf } from "../thrown.js";
-import { startTimer } from "../time.js";
+import { untraced } from "../hooks/opentelemetry.js";
+import { type ActaError, ApiError, UnavailableError } from "../model/errors.js";
+import { newEnqueueKey } from "../model/names.js";
+import { messageOf } from "../model/thrown.js";
+import { startTimer } from "../model/time.js";
+import { CallSignal, onAbort, type Scope } from "../runtime/bounds.js";
+import { isRefusal } from "../transport/http.js";
 import type { Caller, Post } from "./caller.js";
 
 // The server refuses another body under the same key for an hour.

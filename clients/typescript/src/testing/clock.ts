@@ -1,7 +1,7 @@
 // The clock of a test server.
 
-import { ActaError } from "../errors.js";
-import type { Http } from "../http.js";
+import { ActaError } from "../model/errors.js";
+import type { Http } from "../transport/http.js";
 import { NO_RETRY } from "../worker/link.js";
 
 /** In epoch milliseconds. */

@@ -1,6 +1,6 @@
 // Asks an application's database what has become of the transactions in which it has enqueued.
 
-import { messageOf } from "../thrown.js";
+import { messageOf } from "../model/thrown.js";
 import { query, type Sqlite } from "./databases.js";
 import type { Entry } from "./journal.js";
 

@@ -1,7 +1,7 @@
 // The kit's own connections to an application's database, which see only what has committed.
 
+import { load } from "../runtime/packages.js";
 import type { Database, Dialect } from "../transaction/connection.js";
-import { load } from "../packages.js";
 
 type Row = Record<string, unknown>;
 

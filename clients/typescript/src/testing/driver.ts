@@ -1,13 +1,13 @@
 // Runs workers' handlers one at a time for a test, and moves the server's clock between them.
 
-import { onAbort } from "../bounds.js";
-import { ActaError, refuseUnknown, Suspension, ValidationError } from "../errors.js";
-import { get, type Http } from "../http.js";
-import { isFinished, toJob } from "../job.js";
-import { checkFlag } from "../names.js";
+import { ActaError, refuseUnknown, Suspension, ValidationError } from "../model/errors.js";
+import { isFinished, toJob } from "../model/job.js";
+import { checkFlag } from "../model/names.js";
+import type { Wire } from "../model/wire.js";
 import { describeUrl } from "../private-server/url.js";
-import { performance } from "../timers.js";
-import type { Wire } from "../wire.js";
+import { onAbort } from "../runtime/bounds.js";
+import { performance } from "../runtime/timers.js";
+import { get, type Http } from "../transport/http.js";
 import type { Attempt } from "../worker/attempt.js";
 import { type Group, place } from "../worker/batches/group.js";
 import { Call } from "../worker/call.js";

@@ -2,14 +2,14 @@
 
 import { AssertionError } from "node:assert";
 import { isDeepStrictEqual } from "node:util";
-import { isDefinition, type JobDefinition } from "../definition.js";
-import { refuseUnknown } from "../errors.js";
-import { get, type Http, type Page, paged, type Query } from "../http.js";
-import { type Job, type JobState, toJob } from "../job.js";
-import { clip, decode, encode, isRecord } from "../json.js";
-import { checkInteger, checkName } from "../names.js";
-import { Queue } from "../queue.js";
-import type { Wire } from "../wire.js";
+import { Queue } from "../clients/queue.js";
+import { isDefinition, type JobDefinition } from "../items/definition.js";
+import { refuseUnknown } from "../model/errors.js";
+import { type Job, type JobState, toJob } from "../model/job.js";
+import { clip, decode, encode, isRecord } from "../model/json.js";
+import { checkInteger, checkName } from "../model/names.js";
+import type { Wire } from "../model/wire.js";
+import { get, type Http, type Page, paged, type Query } from "../transport/http.js";
 import type { TestLedger } from "./ledger.js";
 
 type Part<Value> = Value extends readonly unknown[] | Date

@@ -1,12 +1,12 @@
 // Puts the kit between all clients of this process and their ledgers.
 // Only a test installs it, so that clients pay nothing for it in production.
 
-import { ActaError } from "../errors.js";
-import { HttpTransport } from "../http-transport.js";
+import { ActaError } from "../model/errors.js";
 import { PrivateTransport } from "../private-server/transport.js";
 import { describeUrl } from "../private-server/url.js";
 import { writers } from "../transaction/writer.js";
-import type { Transport } from "../transport.js";
+import { HttpTransport } from "../transport/http-transport.js";
+import type { Transport } from "../transport/transport.js";
 import { isSameServer, ledgerAt, running, type TestLedger } from "./ledger.js";
 import { writerFor } from "./staging.js";
 import { recordInTest } from "./steps.js";

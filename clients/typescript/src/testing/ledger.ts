@@ -3,13 +3,13 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { shared } from "../copies.js";
-import { ActaError, ApiError, LeaseLostError } from "../errors.js";
-import { get, Http } from "../http.js";
-import { withMember } from "../json.js";
-import { clearInterval, performance, setInterval } from "../timers.js";
-import { HttpTransport } from "../http-transport.js";
-import type { Wire } from "../wire.js";
+import { ActaError, ApiError, LeaseLostError } from "../model/errors.js";
+import { withMember } from "../model/json.js";
+import type { Wire } from "../model/wire.js";
+import { shared } from "../runtime/copies.js";
+import { clearInterval, performance, setInterval } from "../runtime/timers.js";
+import { get, Http } from "../transport/http.js";
+import { HttpTransport } from "../transport/http-transport.js";
 import { Commits, removeHeldRows } from "./commits.js";
 import { type Entry, Journal } from "./journal.js";
 

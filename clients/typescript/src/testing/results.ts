@@ -1,13 +1,13 @@
 // The results of an enqueue in a transaction, which the application needs before the test's ledger has the jobs.
 
 import { isDeepStrictEqual } from "node:util";
-import type { Added } from "../enqueued.js";
-import { ApiError } from "../errors.js";
-import { get, type Page, paged, type Query } from "../http.js";
-import type { CheckedItem, Fields } from "../items.js";
-import { isFinished, toJob } from "../job.js";
-import { decode } from "../json.js";
-import type { Wire } from "../wire.js";
+import type { Added } from "../items/enqueued.js";
+import type { CheckedItem, Fields } from "../items/items.js";
+import { ApiError } from "../model/errors.js";
+import { isFinished, toJob } from "../model/job.js";
+import { decode } from "../model/json.js";
+import type { Wire } from "../model/wire.js";
+import { get, type Page, paged, type Query } from "../transport/http.js";
 import { newStandIn } from "./journal.js";
 import type { TestLedger } from "./ledger.js";
 

@@ -2,11 +2,11 @@
 // A real ledger gets nothing, and an outbox gets rows that no relay delivers.
 
 import { randomBytes } from "node:crypto";
-import type { Added, Staged } from "../enqueued.js";
-import { ActaError } from "../errors.js";
-import { formatItems } from "../items.js";
-import { MissingPackage } from "../packages.js";
-import { messageOf } from "../thrown.js";
+import type { Added, Staged } from "../items/enqueued.js";
+import { formatItems } from "../items/items.js";
+import { ActaError } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
+import { MissingPackage } from "../runtime/packages.js";
 import { type Database, findCause } from "../transaction/connection.js";
 import { quoteTable, stage } from "../transaction/outbox.js";
 import { type Enqueue, enqueueOnPostgres, probe, type Query, queryOn } from "../transaction/postgres.js";

@@ -1,9 +1,9 @@
 // What a step with a connection does during a test: it is saved in the test's ledger once its transaction commits.
 // A real ledger in the connection's database gets nothing.
 
-import { CancelledError } from "../errors.js";
-import { get, type Http } from "../http.js";
-import { encode } from "../json.js";
+import { CancelledError } from "../model/errors.js";
+import { encode } from "../model/json.js";
+import type { Wire } from "../model/wire.js";
 import { type Database, refusalOf } from "../transaction/connection.js";
 import { queryOn } from "../transaction/postgres.js";
 import {
@@ -15,7 +15,7 @@ import {
   sessionOf,
   type StepRecord,
 } from "../transaction/step.js";
-import type { Wire } from "../wire.js";
+import { get, type Http } from "../transport/http.js";
 import { asSqlite } from "./databases.js";
 import type { TestLedger } from "./ledger.js";
 import { holdStep, isHeld, isTheTestsDatabase, newEntry, observable, transactionOf } from "./staging.js";

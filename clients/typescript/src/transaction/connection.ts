@@ -1,7 +1,7 @@
 // Recognises the caller's database connection, without depending on any driver.
 
-import { refuseUnknown, ValidationError } from "../errors.js";
-import { checkChoice } from "../names.js";
+import { refuseUnknown, ValidationError } from "../model/errors.js";
+import { checkChoice } from "../model/names.js";
 
 export type Dialect = "postgres" | "mysql" | "sqlite";
 

@@ -1,6 +1,6 @@
 // Recognises the errors of a transaction for which the job is not to blame.
 
-import { causesOf, peek } from "../thrown.js";
+import { causesOf, peek } from "../model/thrown.js";
 import { refusalOf } from "./connection.js";
 
 const CONFLICT = /^(40001|40P01|P2034)$/;

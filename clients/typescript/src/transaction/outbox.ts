@@ -1,9 +1,9 @@
 // Inserts jobs into an outbox table, with one statement and in order.
 
-import type { Staged } from "../enqueued.js";
-import { ActaError, ValidationError } from "../errors.js";
-import { type CheckedItem, formatFields } from "../items.js";
-import { isThenable } from "../schema.js";
+import type { Staged } from "../items/enqueued.js";
+import { type CheckedItem, formatFields } from "../items/items.js";
+import { isThenable } from "../items/schema.js";
+import { ActaError, ValidationError } from "../model/errors.js";
 import { type Database, type Dialect, findCause } from "./connection.js";
 
 type Row = (string | null)[];

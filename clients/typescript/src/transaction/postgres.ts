@@ -1,10 +1,10 @@
 // Enqueues in a PostgreSQL transaction: into the ledger if it is in that database, and otherwise into the outbox.
 
-import type { Signal } from "../bounds.js";
-import type { Added, Staged } from "../enqueued.js";
-import { ActaError, QueueFullError, ValidationError } from "../errors.js";
-import { type CheckedItem, formatItems, hasRelativeTime } from "../items.js";
-import { messageOf } from "../thrown.js";
+import type { Added, Staged } from "../items/enqueued.js";
+import { type CheckedItem, formatItems, hasRelativeTime } from "../items/items.js";
+import { ActaError, QueueFullError, ValidationError } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
+import type { Signal } from "../runtime/bounds.js";
 import { type Database, findCause } from "./connection.js";
 import { missingOutbox, quoteTable, stage } from "./outbox.js";
 

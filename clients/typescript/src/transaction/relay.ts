@@ -1,11 +1,11 @@
 // Makes sure that something relays what a client with a private server writes to an outbox.
 
 import { existsSync } from "node:fs";
-import type { Signal } from "../bounds.js";
-import type { Staged } from "../enqueued.js";
-import { ActaError, ValidationError } from "../errors.js";
+import type { Staged } from "../items/enqueued.js";
+import { isThenable } from "../items/schema.js";
+import { ActaError, ValidationError } from "../model/errors.js";
 import type { Announcer } from "../private-server/announcer.js";
-import { isThenable } from "../schema.js";
+import type { Signal } from "../runtime/bounds.js";
 import type { Database, Dialect } from "./connection.js";
 import { stage, USUAL_TABLE } from "./outbox.js";
 import type { Enqueue } from "./postgres.js";

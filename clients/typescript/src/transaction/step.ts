@@ -1,8 +1,8 @@
 // Records a step in a PostgreSQL transaction, through the ledger's SQL functions.
 
 import { randomBytes } from "node:crypto";
-import { ActaError, ApiError, CancelledError, LeaseLostError, ValidationError } from "../errors.js";
-import { messageOf } from "../thrown.js";
+import { ActaError, ApiError, CancelledError, LeaseLostError, ValidationError } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
 import { type Database, refusalOf } from "./connection.js";
 import { OLD_LEDGER, queryOn } from "./postgres.js";
 

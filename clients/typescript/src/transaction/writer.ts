@@ -1,9 +1,9 @@
 // Chooses how an enqueue or a step in a transaction is written. The test kit has a way of its own.
 
-import type { Signal } from "../bounds.js";
-import type { Added, Staged } from "../enqueued.js";
-import type { Http } from "../http.js";
+import type { Added, Staged } from "../items/enqueued.js";
 import type { Announcer } from "../private-server/announcer.js";
+import type { Signal } from "../runtime/bounds.js";
+import type { Http } from "../transport/http.js";
 import type { Database } from "./connection.js";
 import { stage } from "./outbox.js";
 import { type Enqueue, enqueueOnPostgres } from "./postgres.js";

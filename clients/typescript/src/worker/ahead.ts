@@ -1,6 +1,6 @@
 // Keeps the jobs that a worker has claimed ahead from starting, until it knows that a claim would still take them.
 
-import { performance } from "../timers.js";
+import { performance } from "../runtime/timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Leases } from "./leases.js";
 import { mayStopClaims } from "./outcome.js";

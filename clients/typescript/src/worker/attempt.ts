@@ -1,7 +1,7 @@
-import { type ActaError, AttemptTimeoutError, CancelledError, LeaseLostError } from "../errors.js";
-import { formatMoment } from "../time.js";
-import { performance } from "../timers.js";
-import type { Wire } from "../wire.js";
+import { type ActaError, AttemptTimeoutError, CancelledError, LeaseLostError } from "../model/errors.js";
+import { formatMoment } from "../model/time.js";
+import type { Wire } from "../model/wire.js";
+import { performance } from "../runtime/timers.js";
 import { noteProgress } from "./blocks.js";
 import { MIN_DELAY_MS } from "./freezes.js";
 import { causeOf, type Facts, type Outcome, type Reason, RELEASE, settlementOf, stopped } from "./outcome.js";

@@ -2,7 +2,7 @@
 // through no fault of their own. The state is that of the module, because all workers of a thread share its loop.
 
 import { createHook, executionAsyncResource } from "node:async_hooks";
-import { performance } from "../timers.js";
+import { performance } from "../runtime/timers.js";
 import { MIN_DELAY_MS, newPulse, type Pulse, takeFrozenMs } from "./freezes.js";
 
 /** What this module needs of an `Attempt`. */

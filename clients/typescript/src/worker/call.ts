@@ -1,8 +1,8 @@
 // One call of a handler, which takes one slot: a single job, or the jobs of a batch.
 
-import { type ActaError, AttemptTimeoutError } from "../errors.js";
-import { startTimer } from "../time.js";
-import { clearTimeout, performance, setTimeout } from "../timers.js";
+import { type ActaError, AttemptTimeoutError } from "../model/errors.js";
+import { startTimer } from "../model/time.js";
+import { clearTimeout, performance, setTimeout } from "../runtime/timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Route } from "./handlers.js";
 import type { Leases } from "./leases.js";

@@ -1,11 +1,11 @@
 // Requests that claim jobs, and the record of those without an answer.
 
 import { randomUUID } from "node:crypto";
-import type { Scope } from "../bounds.js";
-import { ApiError } from "../errors.js";
-import type { Reply, Request } from "../http.js";
-import { performance } from "../timers.js";
-import type { Wire } from "../wire.js";
+import { ApiError } from "../model/errors.js";
+import type { Wire } from "../model/wire.js";
+import type { Scope } from "../runtime/bounds.js";
+import { performance } from "../runtime/timers.js";
+import type { Reply, Request } from "../transport/http.js";
 import { Attempt } from "./attempt.js";
 import type { Link } from "./link.js";
 

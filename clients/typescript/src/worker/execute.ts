@@ -1,10 +1,10 @@
 // Calls a handler inside its middleware.
 
-import { Suspension } from "../errors.js";
-import { withMetadata } from "../metadata.js";
-import { around } from "../middleware.js";
-import { messageOf } from "../thrown.js";
-import { withTracing } from "../tracing.js";
+import { around } from "../hooks/middleware.js";
+import { withTracing } from "../hooks/tracing.js";
+import { withMetadata } from "../items/metadata.js";
+import { Suspension } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
 import { executeBatch } from "./batches/execute.js";
 import type { Call } from "./call.js";
 import type { Handler } from "./handlers.js";

@@ -1,7 +1,7 @@
 // Gives a worker's jobs back if the process exits under it, and says why it does.
 
-import { ShutdownError } from "../errors.js";
-import { traceOf } from "../thrown.js";
+import { ShutdownError } from "../model/errors.js";
+import { traceOf } from "../model/thrown.js";
 import type { Intake } from "./intake.js";
 import { origin } from "./origin.js";
 import { stopped } from "./outcome.js";

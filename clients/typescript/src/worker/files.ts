@@ -4,8 +4,8 @@ import { type Attachment, fold, MAX_FILES, toAttachment } from "../attachments/a
 import { Attachments } from "../attachments/attachments.js";
 import { checkSource, measure, type NewAttachment } from "../attachments/source.js";
 import { uploadResult } from "../attachments/upload.js";
-import { bounded, CALL_OPTIONS, type CallOptions } from "../bounds.js";
-import { refuseUnknown, ValidationError } from "../errors.js";
+import { refuseUnknown, ValidationError } from "../model/errors.js";
+import { bounded, CALL_OPTIONS, type CallOptions } from "../runtime/bounds.js";
 import type { Journal } from "./waits/journal.js";
 
 export function attachmentsOf({ run, send }: Journal): Attachments {

@@ -1,14 +1,14 @@
 // A worker's handlers, by queue and job name.
 
-import type { ActiveJob } from "../active-job.js";
-import { isDefinition, type JobDefinition } from "../definition.js";
-import { ActaError, ValidationError } from "../errors.js";
-import type { FinalFailure } from "../job.js";
-import type { Hooks } from "../middleware.js";
-import { checkName } from "../names.js";
-import type { Schema } from "../schema.js";
-import type { Duration } from "../time.js";
-import { allowsNoRetry } from "../typed.js";
+import type { Hooks } from "../hooks/middleware.js";
+import { isDefinition, type JobDefinition } from "../items/definition.js";
+import type { Schema } from "../items/schema.js";
+import { allowsNoRetry } from "../items/typed.js";
+import type { ActiveJob } from "../model/active-job.js";
+import { ActaError, ValidationError } from "../model/errors.js";
+import type { FinalFailure } from "../model/job.js";
+import { checkName } from "../model/names.js";
+import type { Duration } from "../model/time.js";
 
 /**
  * Returns the job's output. A `BusinessError` is a business failure, and any other error a system failure.

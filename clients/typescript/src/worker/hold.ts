@@ -1,9 +1,9 @@
 // Holds a job's limit for all workers.
 
-import type { HoldOptions } from "../active-job.js";
-import { ApiError, refuseUnknown, ValidationError } from "../errors.js";
-import { checkName } from "../names.js";
-import { formatMoment, moment, type Time } from "../time.js";
+import type { HoldOptions } from "../model/active-job.js";
+import { ApiError, refuseUnknown, ValidationError } from "../model/errors.js";
+import { checkName } from "../model/names.js";
+import { formatMoment, moment, type Time } from "../model/time.js";
 import { plain } from "./outcome.js";
 import type { Journal } from "./waits/journal.js";
 

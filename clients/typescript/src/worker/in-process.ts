@@ -1,8 +1,8 @@
 // Runs handlers on the worker's own event loop, and gives up on those that do not stop.
 
 import { AsyncResource } from "node:async_hooks";
-import { ActaError } from "../errors.js";
-import { clearTimeout, performance, setTimeout } from "../timers.js";
+import { ActaError } from "../model/errors.js";
+import { clearTimeout, performance, setTimeout } from "../runtime/timers.js";
 import { runAs } from "./blocks.js";
 import { type Call, PATIENCE_MS } from "./call.js";
 import { execute } from "./execute.js";

@@ -1,9 +1,9 @@
 // Long polls, and the decision that a worker has run out of work.
 
-import { pause, type Scope } from "../bounds.js";
-import type { ActaError } from "../errors.js";
-import { clearTimeout, performance, setTimeout } from "../timers.js";
-import type { Wire } from "../wire.js";
+import type { ActaError } from "../model/errors.js";
+import type { Wire } from "../model/wire.js";
+import { pause, type Scope } from "../runtime/bounds.js";
+import { clearTimeout, performance, setTimeout } from "../runtime/timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Group } from "./batches/group.js";
 import type { SendOptions } from "./claims.js";

@@ -1,11 +1,11 @@
 import { hostname } from "node:os";
-import type { Scope } from "../bounds.js";
-import { ApiError } from "../errors.js";
-import type { Request } from "../http.js";
-import { messageOf } from "../thrown.js";
-import { clearTimeout, performance, setTimeout } from "../timers.js";
+import { ApiError } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
+import type { Wire } from "../model/wire.js";
+import type { Scope } from "../runtime/bounds.js";
+import { clearTimeout, performance, setTimeout } from "../runtime/timers.js";
+import type { Request } from "../transport/http.js";
 import { VERSION } from "../version.js";
-import type { Wire } from "../wire.js";
 import type { Attempt } from "./attempt.js";
 import { CLAIMS_AHEAD, type Link, NO_RETRY } from "./link.js";
 

@@ -4,8 +4,8 @@ import { createHook } from "node:async_hooks";
 import { subscribe } from "node:diagnostics_channel";
 import type { ServerResponse } from "node:http";
 import { Socket } from "node:net";
-import { shared } from "../copies.js";
-import { setImmediate } from "../timers.js";
+import { shared } from "../runtime/copies.js";
+import { setImmediate } from "../runtime/timers.js";
 
 // These run at once, and so does whatever they begin. `console.log` queues one.
 const IMMEDIATE_TYPES = ["TickObject", "Microtask"];

@@ -1,11 +1,18 @@
 import { randomBytes } from "node:crypto";
-import type { Scope } from "../bounds.js";
 import type { Cipher } from "../encryption/cipher.js";
-import { ActaError, ApiError, AttachmentError, LeaseLostError, ShutdownError, UnavailableError } from "../errors.js";
-import type { Http, Reply, Request } from "../http.js";
-import type { Logger } from "../logger.js";
-import { untraced } from "../opentelemetry.js";
-import type { Wire } from "../wire.js";
+import { untraced } from "../hooks/opentelemetry.js";
+import {
+  ActaError,
+  ApiError,
+  AttachmentError,
+  LeaseLostError,
+  ShutdownError,
+  UnavailableError,
+} from "../model/errors.js";
+import type { Wire } from "../model/wire.js";
+import type { Scope } from "../runtime/bounds.js";
+import type { Logger } from "../runtime/logger.js";
+import type { Http, Reply, Request } from "../transport/http.js";
 
 // An internal error that a request itself causes would otherwise hold up its job for ever.
 const MAX_TRIES_AFTER_INTERNAL_ERROR = 8;

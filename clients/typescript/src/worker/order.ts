@@ -1,10 +1,10 @@
 // The order in which a worker tries its queues.
 
-import { type Target, targetNamed } from "../batch.js";
-import { checkObject, ValidationError } from "../errors.js";
-import { checkInteger } from "../names.js";
-import { Queue } from "../queue.js";
-import { performance } from "../timers.js";
+import { Queue } from "../clients/queue.js";
+import { type Target, targetNamed } from "../items/batch.js";
+import { checkObject, ValidationError } from "../model/errors.js";
+import { checkInteger } from "../model/names.js";
+import { performance } from "../runtime/timers.js";
 
 /** One queue, a list in strict order, or queues with weights from 1 to 1,000, which are their shares of the starts. */
 export type WorkerQueues = string | Queue | readonly (string | Queue)[] | Readonly<Record<string, number>>;

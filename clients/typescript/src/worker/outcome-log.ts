@@ -1,7 +1,7 @@
 // Logs how a job has ended. Only the answer to its settle tells whether it has failed, and whether that is final.
 
-import { revive, traceOf } from "../thrown.js";
-import { performance } from "../timers.js";
+import { revive, traceOf } from "../model/thrown.js";
+import { performance } from "../runtime/timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Link } from "./link.js";
 

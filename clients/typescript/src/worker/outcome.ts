@@ -9,12 +9,12 @@ import {
   LeaseLostError,
   ShutdownError,
   UnavailableError,
-} from "../errors.js";
-import { BusinessError, SystemError } from "../failures.js";
-import { clip, encode, withMember } from "../json.js";
-import { hasCause, messageOf, nameOf, peek, traceOf } from "../thrown.js";
-import { formatMoment } from "../time.js";
-import type { Wire } from "../wire.js";
+} from "../model/errors.js";
+import { BusinessError, SystemError } from "../model/failures.js";
+import { clip, encode, withMember } from "../model/json.js";
+import { hasCause, messageOf, nameOf, peek, traceOf } from "../model/thrown.js";
+import { formatMoment } from "../model/time.js";
+import type { Wire } from "../model/wire.js";
 import { isTermination } from "./signals.js";
 
 export interface Outcome {

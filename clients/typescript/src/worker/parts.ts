@@ -1,5 +1,5 @@
-import type { Http } from "../http.js";
-import type { Declaration } from "../schedules.js";
+import type { Declaration } from "../producing/schedules.js";
+import type { Http } from "../transport/http.js";
 import type { Handlers } from "./handlers.js";
 import type { Weights } from "./order.js";
 

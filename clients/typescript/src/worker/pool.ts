@@ -3,9 +3,9 @@
 // Each job, or batch of jobs, occupies a slot until it is settled. A settle refills the slots of its wave in the same
 // request. The poller long-polls for the slots that stayed empty, so a result never waits behind a poll.
 
-import { ShutdownError } from "../errors.js";
-import { startTimer } from "../time.js";
-import { clearImmediate, performance, setImmediate } from "../timers.js";
+import { ShutdownError } from "../model/errors.js";
+import { startTimer } from "../model/time.js";
+import { clearImmediate, performance, setImmediate } from "../runtime/timers.js";
 import { Ahead } from "./ahead.js";
 import type { Attempt } from "./attempt.js";
 import { Collector } from "./batches/collector.js";

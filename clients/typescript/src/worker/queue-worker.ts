@@ -1,8 +1,8 @@
-import { messageOf } from "../thrown.js";
-import { ApiError } from "../errors.js";
-import { get } from "../http.js";
-import { performance } from "../timers.js";
-import type { Wire } from "../wire.js";
+import { ApiError } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
+import type { Wire } from "../model/wire.js";
+import { performance } from "../runtime/timers.js";
+import { get } from "../transport/http.js";
 import type { Attempt } from "./attempt.js";
 import { Claim, Claims, PROTOCOL, type SendOptions } from "./claims.js";
 import type { Handlers, Route } from "./handlers.js";

@@ -1,11 +1,11 @@
 // A running worker's parts, one for each queue, and the claims that choose between them.
 
-import { bounded } from "../bounds.js";
-import { ActaError, ApiError, ValidationError } from "../errors.js";
-import type { Declaration } from "../schedules.js";
-import { messageOf } from "../thrown.js";
-import { performance } from "../timers.js";
-import type { Wire } from "../wire.js";
+import { ActaError, ApiError, ValidationError } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
+import type { Wire } from "../model/wire.js";
+import type { Declaration } from "../producing/schedules.js";
+import { bounded } from "../runtime/bounds.js";
+import { performance } from "../runtime/timers.js";
 import type { Attempt } from "./attempt.js";
 import { Claim, Claims, PROTOCOL, type SendOptions } from "./claims.js";
 import { FAILURE_SUFFIX, type Handlers } from "./handlers.js";

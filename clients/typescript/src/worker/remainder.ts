@@ -1,7 +1,7 @@
 // What a worker leaves in its queues when it finds nothing more to claim.
 
-import { dateOf, isFinished, type JobState } from "../job.js";
-import type { Wire } from "../wire.js";
+import { dateOf, isFinished, type JobState } from "../model/job.js";
+import type { Wire } from "../model/wire.js";
 
 /** A queue at the time when a worker found nothing more to claim. Several queues are added up. */
 export interface Remainder {

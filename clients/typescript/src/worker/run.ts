@@ -1,14 +1,14 @@
 // One job's part in a call of a handler, and the choice of its outcome.
 
 import type { Readable } from "node:stream";
-import type { ActiveJob } from "../active-job.js";
-import { handled } from "../batch.js";
 import { isEnvelope } from "../encryption/cipher.js";
-import { ActaError, DecryptionError, Suspension, ValidationError } from "../errors.js";
-import { BusinessError, SystemError } from "../failures.js";
-import { type Schema, validate } from "../schema.js";
-import { messageOf, nameOf } from "../thrown.js";
-import { setImmediate } from "../timers.js";
+import { handled } from "../items/batch.js";
+import { type Schema, validate } from "../items/schema.js";
+import type { ActiveJob } from "../model/active-job.js";
+import { ActaError, DecryptionError, Suspension, ValidationError } from "../model/errors.js";
+import { BusinessError, SystemError } from "../model/failures.js";
+import { messageOf, nameOf } from "../model/thrown.js";
+import { setImmediate } from "../runtime/timers.js";
 import type { Attempt } from "./attempt.js";
 import type { Call } from "./call.js";
 import { type Facts, fromError, type Outcome, stopped, succeeded, withFacts, withoutKey } from "./outcome.js";

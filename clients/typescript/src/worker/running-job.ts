@@ -1,3 +1,10 @@
+import type { Attachment } from "../attachments/attachment.js";
+import type { Attachments } from "../attachments/attachments.js";
+import type { NewAttachment } from "../attachments/source.js";
+import { targetNamed, targetOf } from "../items/batch.js";
+import { isDefinition, type JobDefinition } from "../items/definition.js";
+import type { NamedItem } from "../items/items.js";
+import type { Metadata } from "../items/metadata.js";
 import type {
   ActiveJob,
   Children,
@@ -7,20 +14,13 @@ import type {
   StepContext,
   StepOptions,
   WaitOptions,
-} from "../active-job.js";
-import type { Attachment } from "../attachments/attachment.js";
-import type { Attachments } from "../attachments/attachments.js";
-import type { NewAttachment } from "../attachments/source.js";
-import { targetNamed, targetOf } from "../batch.js";
-import type { CallOptions } from "../bounds.js";
-import { isDefinition, type JobDefinition } from "../definition.js";
-import { refuseUnknown, ValidationError } from "../errors.js";
-import type { NamedItem } from "../items.js";
-import { dateOf, type FinalFailure, type LinkedJob, type LinkStatus } from "../job.js";
-import { clip, type Stored } from "../json.js";
-import type { Metadata } from "../metadata.js";
-import { checkFlag } from "../names.js";
-import { type Duration, limitMs, moment, type Time } from "../time.js";
+} from "../model/active-job.js";
+import { refuseUnknown, ValidationError } from "../model/errors.js";
+import { dateOf, type FinalFailure, type LinkedJob, type LinkStatus } from "../model/job.js";
+import { clip, type Stored } from "../model/json.js";
+import { checkFlag } from "../model/names.js";
+import { type Duration, limitMs, moment, type Time } from "../model/time.js";
+import type { CallOptions } from "../runtime/bounds.js";
 import { adapt } from "../transaction/connection.js";
 import type { Attempt } from "./attempt.js";
 import type { Call } from "./call.js";

@@ -1,6 +1,6 @@
 // Gathers the finished jobs of one queue into waves, and sends one wave at a time.
 
-import { clearTimeout, setTimeout } from "../timers.js";
+import { clearTimeout, setTimeout } from "../runtime/timers.js";
 import type { Attempt } from "./attempt.js";
 import { MAX_PER_REQUEST } from "./leases.js";
 import type { Delivery } from "./queue-workers.js";

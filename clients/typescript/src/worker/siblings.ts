@@ -1,9 +1,9 @@
 // Shows that a worker lives, and reports the deaths of the other workers on its machine.
 
-import { ApiError } from "../errors.js";
-import { messageOf } from "../thrown.js";
-import { clearTimeout, performance, setTimeout } from "../timers.js";
-import { LEDGER_HEADER } from "../transport.js";
+import { ApiError } from "../model/errors.js";
+import { messageOf } from "../model/thrown.js";
+import { clearTimeout, performance, setTimeout } from "../runtime/timers.js";
+import { LEDGER_HEADER } from "../transport/transport.js";
 import { FIRST_TRY_MS, type SendOptions } from "./claims.js";
 import { type Link, NO_RETRY, type ReportOptions } from "./link.js";
 import { Signs } from "./signs.js";

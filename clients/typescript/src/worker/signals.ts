@@ -1,8 +1,8 @@
 // Turns the first termination signal into a graceful stop of all running workers.
 
 import { constants } from "node:os";
-import { shared } from "../copies.js";
-import { clearInterval, performance, setImmediate, setInterval, setTimeout } from "../timers.js";
+import { shared } from "../runtime/copies.js";
+import { clearInterval, performance, setImmediate, setInterval, setTimeout } from "../runtime/timers.js";
 import { isIdleServer, watchReaction, watchResponses } from "./lingering.js";
 
 const SIGNALS: NodeJS.Signals[] =

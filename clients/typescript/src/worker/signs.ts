@@ -8,7 +8,15 @@ import fs from "node:fs";
 import net from "node:net";
 import { hostname } from "node:os";
 import { join } from "node:path";
-import { EXCLUSIVE, IS_WINDOWS, isPrivate, orElse, probeFile, probeSocket, signFolders } from "../sign-files.js";
+import {
+  EXCLUSIVE,
+  IS_WINDOWS,
+  isPrivate,
+  orElse,
+  probeFile,
+  probeSocket,
+  signFolders,
+} from "../runtime/sign-files.js";
 
 const IS_LINUX = process.platform === "linux";
 const ID = /^[0-9a-f]{13}$/;

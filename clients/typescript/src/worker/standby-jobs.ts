@@ -1,6 +1,6 @@
 // The jobs that a standby thread knows, and what it settles for them while the event loop stays blocked.
 
-import type { Wire } from "../wire.js";
+import type { Wire } from "../model/wire.js";
 import { failed, type Outcome, TIMED_OUT, withFacts } from "./outcome.js";
 
 /** A loop that is blocked for longer may never go on. Its jobs are then left to other workers. */

@@ -1,11 +1,11 @@
 // A thread that renews a worker's leases while a handler blocks its event loop, and settles the jobs if that lasts.
 
 import type { Worker as Thread } from "node:worker_threads";
-import type { Http } from "../http.js";
-import type { Logger } from "../logger.js";
-import { messageOf } from "../thrown.js";
-import { clearInterval, setInterval } from "../timers.js";
-import type { Address } from "../transport.js";
+import { messageOf } from "../model/thrown.js";
+import type { Logger } from "../runtime/logger.js";
+import { clearInterval, setInterval } from "../runtime/timers.js";
+import type { Http } from "../transport/http.js";
+import type { Address } from "../transport/transport.js";
 import type { Attempt } from "./attempt.js";
 import { type Blame, blame, noteProgress, sharedInteger } from "./blocks.js";
 import type { Call } from "./call.js";

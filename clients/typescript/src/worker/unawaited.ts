@@ -1,7 +1,7 @@
 // The error that ends a run also reaches the branches that nothing awaits yet. This keeps it from ending the process.
 
-import { shared } from "../copies.js";
-import { causesOf, hasCause } from "../thrown.js";
+import { causesOf, hasCause } from "../model/thrown.js";
+import { shared } from "../runtime/copies.js";
 
 type Emit = (this: unknown, event: unknown, ...args: unknown[]) => boolean;
 

@@ -3,8 +3,8 @@
 // A claim can bring more batches than there are slots, because a job whose batch has failed needs a smaller one.
 // Those wait here, and get the next free slots.
 
-import { startTimer } from "../../time.js";
-import { performance } from "../../timers.js";
+import { startTimer } from "../../model/time.js";
+import { performance } from "../../runtime/timers.js";
 import type { Attempt } from "../attempt.js";
 import type { Intake } from "../intake.js";
 import type { QueueWorker } from "../queue-worker.js";

@@ -1,9 +1,9 @@
 // Calls a batch handler inside its middleware, and gives each job its outcome.
 
-import { handled } from "../../batch.js";
-import { ActaError } from "../../errors.js";
-import { around } from "../../middleware.js";
-import { withTracing } from "../../tracing.js";
+import { around } from "../../hooks/middleware.js";
+import { withTracing } from "../../hooks/tracing.js";
+import { handled } from "../../items/batch.js";
+import { ActaError } from "../../model/errors.js";
 import type { Call } from "../call.js";
 import type { BatchHandler } from "../handlers.js";
 import { fromError, RELEASE, stopped } from "../outcome.js";

@@ -1,6 +1,6 @@
 // The jobs that will share a call.
 
-import { performance } from "../../timers.js";
+import { performance } from "../../runtime/timers.js";
 import type { Attempt } from "../attempt.js";
 import type { Route } from "../handlers.js";
 import type { QueueWorker } from "../queue-worker.js";

@@ -1,8 +1,8 @@
 // Reads what a batch handler has returned as an output or an error for each job.
 
-import { ActaError } from "../../errors.js";
-import { isThenable } from "../../schema.js";
-import { messageOf, peek } from "../../thrown.js";
+import { isThenable } from "../../items/schema.js";
+import { ActaError } from "../../model/errors.js";
+import { messageOf, peek } from "../../model/thrown.js";
 
 /** A test runner may have several `Error` classes, and a stand-in is not a native error. */
 export function isError(value: unknown): value is Error {

@@ -1,5 +1,5 @@
 import { isIPv6 } from "node:net";
-import { ValidationError } from "../../errors.js";
+import { ValidationError } from "../../model/errors.js";
 
 export interface ProbeAddress {
   host: string;

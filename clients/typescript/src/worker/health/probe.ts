@@ -2,10 +2,10 @@
 
 import type { Server } from "node:http";
 import type { Worker as Thread } from "node:worker_threads";
-import { ActaError } from "../../errors.js";
-import type { Logger } from "../../logger.js";
-import { messageOf } from "../../thrown.js";
-import { clearInterval, setInterval } from "../../timers.js";
+import { ActaError } from "../../model/errors.js";
+import { messageOf } from "../../model/thrown.js";
+import type { Logger } from "../../runtime/logger.js";
+import { clearInterval, setInterval } from "../../runtime/timers.js";
 import { HEALTH_THREAD } from "../programs.js";
 import { startThread } from "../threads.js";
 import type { ProbeAddress } from "./address.js";

@@ -1,7 +1,7 @@
 // The HTTP server of a health probe. It judges a worker by shared memory, so it can run on any thread.
 
 import { createServer, type Server } from "node:http";
-import { messageOf } from "../../thrown.js";
+import { messageOf } from "../../model/thrown.js";
 import type { ProbeAddress } from "./address.js";
 
 export interface ProbeSetUp {

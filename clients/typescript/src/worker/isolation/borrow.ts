@@ -3,7 +3,7 @@
 import type { StartFailure } from "../../private-server/launcher.js";
 import { type Lender, lenders } from "../../private-server/loan.js";
 import { keyOf } from "../../private-server/url.js";
-import type { Address } from "../../transport.js";
+import type { Address } from "../../transport/transport.js";
 import { type Loan, type Order, report } from "./messages.js";
 
 export function borrow({ url, key }: Loan): void {

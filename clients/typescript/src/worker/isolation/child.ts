@@ -2,11 +2,11 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { ActaError } from "../../errors.js";
+import { ActaError } from "../../model/errors.js";
+import { messageOf, revive } from "../../model/thrown.js";
+import { startTimer } from "../../model/time.js";
 import type { PrivateTransport } from "../../private-server/transport.js";
-import { messageOf, revive } from "../../thrown.js";
-import { startTimer } from "../../time.js";
-import { performance, setImmediate } from "../../timers.js";
+import { performance, setImmediate } from "../../runtime/timers.js";
 import type { Attempt } from "../attempt.js";
 import { noteProgress } from "../blocks.js";
 import type { Call } from "../call.js";

@@ -1,9 +1,15 @@
 // The inside of a child process, which makes one call at a time for an isolated worker.
 
-import { type ActaError, AttemptTimeoutError, CancelledError, LeaseLostError, ShutdownError } from "../../errors.js";
-import { summarize, traceOf } from "../../thrown.js";
-import { performance } from "../../timers.js";
-import { flushSpans } from "../../tracing.js";
+import { flushSpans } from "../../hooks/tracing.js";
+import {
+  type ActaError,
+  AttemptTimeoutError,
+  CancelledError,
+  LeaseLostError,
+  ShutdownError,
+} from "../../model/errors.js";
+import { summarize, traceOf } from "../../model/thrown.js";
+import { performance } from "../../runtime/timers.js";
 import { Attempt } from "../attempt.js";
 import { Call } from "../call.js";
 import { execute } from "../execute.js";

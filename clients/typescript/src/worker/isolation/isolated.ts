@@ -1,10 +1,10 @@
 // Runs each handler in a child process, which can be killed and replaced.
 
 import { setTimeout as delay } from "node:timers/promises";
-import type { Logger } from "../../logger.js";
+import { messageOf } from "../../model/thrown.js";
 import { PrivateTransport } from "../../private-server/transport.js";
-import { messageOf } from "../../thrown.js";
-import type { Transport } from "../../transport.js";
+import type { Logger } from "../../runtime/logger.js";
+import type { Transport } from "../../transport/transport.js";
 import type { Call } from "../call.js";
 import { RELEASE } from "../outcome.js";
 import type { Pool, Runner } from "../pool.js";

@@ -1,8 +1,8 @@
 // The start of a child process. It finds the worker, whose own copy of the package then runs the jobs.
 
-import { hasBrand } from "../../copies.js";
-import { program } from "../../program.js";
-import { messageOf, traceOf } from "../../thrown.js";
+import { messageOf, traceOf } from "../../model/thrown.js";
+import { hasBrand } from "../../runtime/copies.js";
+import { program } from "../../runtime/program.js";
 import { ignoreSignals } from "../signals.js";
 import { startThread } from "../threads.js";
 import type { Worker } from "../worker.js";

@@ -1,9 +1,9 @@
 // What a worker and its child processes tell each other.
 
+import type { Summary } from "../../model/thrown.js";
+import type { Wire } from "../../model/wire.js";
 import type { StartFailure } from "../../private-server/launcher.js";
-import type { Summary } from "../../thrown.js";
-import type { Address } from "../../transport.js";
-import type { Wire } from "../../wire.js";
+import type { Address } from "../../transport/transport.js";
 import type { Outcome } from "../outcome.js";
 
 /** Set in a child until it has loaded its worker. It names the variable that marks the child's descendants. */

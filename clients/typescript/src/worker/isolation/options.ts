@@ -1,8 +1,8 @@
 import { createRequire } from "node:module";
 import { isAbsolute } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { refuseUnknown, ValidationError } from "../../errors.js";
-import { checkInteger } from "../../names.js";
+import { refuseUnknown, ValidationError } from "../../model/errors.js";
+import { checkInteger } from "../../model/names.js";
 
 /** Runs each handler in a child process, so that one that hangs or crashes harms no other job. */
 export interface Isolation {

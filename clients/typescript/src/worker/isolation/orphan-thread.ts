@@ -2,7 +2,7 @@
 // block the event loop.
 
 import { parentPort, workerData } from "node:worker_threads";
-import { setInterval } from "../../timers.js";
+import { setInterval } from "../../runtime/timers.js";
 import { beat, newPulse, takeFrozenMs } from "../freezes.js";
 import { killFamily } from "./group.js";
 

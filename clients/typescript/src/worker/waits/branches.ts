@@ -1,4 +1,4 @@
-import { setImmediate } from "../../timers.js";
+import { setImmediate } from "../../runtime/timers.js";
 
 // An error takes one turn to reach its caller, who needs another to pass it on or to begin something.
 const TURNS = 3;

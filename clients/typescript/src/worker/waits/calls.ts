@@ -1,8 +1,8 @@
 // The calls of a run's steps and spawns. Each call gets an id, and returns the outcome that is saved under that id.
 
-import { ActaError } from "../../errors.js";
-import { isRecord } from "../../json.js";
-import type { Wire } from "../../wire.js";
+import { ActaError } from "../../model/errors.js";
+import { isRecord } from "../../model/json.js";
+import type { Wire } from "../../model/wire.js";
 import { excuse } from "../unawaited.js";
 import type { Forks, Use } from "./forks.js";
 import type { Journal } from "./journal.js";

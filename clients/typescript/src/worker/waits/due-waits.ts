@@ -1,9 +1,9 @@
 // Watches the pending waits of a handler that is still running, and ends each in the process when it is due.
 
-import { AttemptTimeoutError } from "../../errors.js";
-import { untraced } from "../../opentelemetry.js";
-import { setTimeout } from "../../timers.js";
-import type { Wire } from "../../wire.js";
+import { untraced } from "../../hooks/opentelemetry.js";
+import { AttemptTimeoutError } from "../../model/errors.js";
+import type { Wire } from "../../model/wire.js";
+import { setTimeout } from "../../runtime/timers.js";
 import { type Outcome, plain } from "../outcome.js";
 import type { Wait } from "../run.js";
 import type { Journal } from "./journal.js";

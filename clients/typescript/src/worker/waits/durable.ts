@@ -1,6 +1,6 @@
 // Puts together the parts of a run that steps and waits need, and has the last word on the run's outcome.
 
-import { CancelledError } from "../../errors.js";
+import { CancelledError } from "../../model/errors.js";
 import { type Outcome, stopped, withFacts } from "../outcome.js";
 import type { Ending } from "../run.js";
 import { Calls } from "./calls.js";

@@ -1,7 +1,7 @@
 // The data of an error as JSON that gives back exactly the same data. What cannot be given back is left out whole.
 
 import { types } from "node:util";
-import { isRecord } from "../../json.js";
+import { isRecord } from "../../model/json.js";
 
 /** `Described` is how an error is saved. */
 export type Data<Described> =

@@ -1,16 +1,16 @@
 // A running job's children and dependencies.
 
 import { uploadInputs } from "../../attachments/upload.js";
-import { prepare, type Target } from "../../batch.js";
-import { bounded } from "../../bounds.js";
-import { writeThrough } from "../../enqueue-hooks.js";
-import { ApiError, UnavailableError } from "../../errors.js";
-import { batchTryMs, paged, type Query } from "../../http.js";
-import { type CheckedItem, formatItems, type NamedItem } from "../../items.js";
-import { type ChildCounts, type LinkedJob, toLinkedJob } from "../../job.js";
-import { bareNamesHeader } from "../../names.js";
-import { traceHeaders } from "../../tracing.js";
-import type { Wire } from "../../wire.js";
+import { writeThrough } from "../../hooks/enqueue-hooks.js";
+import { traceHeaders } from "../../hooks/tracing.js";
+import { prepare, type Target } from "../../items/batch.js";
+import { type CheckedItem, formatItems, type NamedItem } from "../../items/items.js";
+import { ApiError, UnavailableError } from "../../model/errors.js";
+import { type ChildCounts, type LinkedJob, toLinkedJob } from "../../model/job.js";
+import { bareNamesHeader } from "../../model/names.js";
+import type { Wire } from "../../model/wire.js";
+import { bounded } from "../../runtime/bounds.js";
+import { batchTryMs, paged, type Query } from "../../transport/http.js";
 import { CallError, type Calls, type StepCall } from "./calls.js";
 import type { Journal } from "./journal.js";
 import type { ErrorClass } from "./saved-error.js";

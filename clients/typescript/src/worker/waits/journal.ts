@@ -1,11 +1,11 @@
 // What a running job reads from the ledger and writes to it: steps, progress and its log.
 
-import type { Scope } from "../../bounds.js";
-import { ApiError, DecryptionError, LeaseLostError, ValidationError } from "../../errors.js";
-import { get, type Query, type Reply, type Request } from "../../http.js";
-import { decode, encode, isRecord, withMember } from "../../json.js";
-import { messageOf } from "../../thrown.js";
-import type { Wire } from "../../wire.js";
+import { ApiError, DecryptionError, LeaseLostError, ValidationError } from "../../model/errors.js";
+import { decode, encode, isRecord, withMember } from "../../model/json.js";
+import { messageOf } from "../../model/thrown.js";
+import type { Wire } from "../../model/wire.js";
+import type { Scope } from "../../runtime/bounds.js";
+import { get, type Query, type Reply, type Request } from "../../transport/http.js";
 import type { Run } from "../run.js";
 import { describeStep, ENTRY_PREFIX } from "./step-names.js";
 

@@ -1,6 +1,6 @@
 // Counts the lulls: the moments at which the microtasks have drained. After a lull, only a timer or I/O resumes code.
 
-import { nextTick } from "../../timers.js";
+import { nextTick } from "../../runtime/timers.js";
 
 let count = 0;
 let isAwaited = false;

@@ -1,9 +1,9 @@
 // Holds back a call that was overtaken in an earlier run, until this run has come as far.
 
-import { onAbort } from "../../bounds.js";
-import { startTimer } from "../../time.js";
-import { performance } from "../../timers.js";
-import type { Wire } from "../../wire.js";
+import { startTimer } from "../../model/time.js";
+import type { Wire } from "../../model/wire.js";
+import { onAbort } from "../../runtime/bounds.js";
+import { performance } from "../../runtime/timers.js";
 import type { Journal } from "./journal.js";
 import type { Runner } from "./races.js";
 

@@ -1,8 +1,8 @@
 // Notes the calls that may have lost a race against something outside Acta, such as the handler's own timer. The sign is
 // a call or wait that begins late: while they are open, and not because another has returned.
 
-import { isRecord } from "../../json.js";
-import { performance } from "../../timers.js";
+import { isRecord } from "../../model/json.js";
+import { performance } from "../../runtime/timers.js";
 import type { Journal } from "./journal.js";
 import { countLulls } from "./lulls.js";
 import { LATE_PREFIX } from "./step-names.js";

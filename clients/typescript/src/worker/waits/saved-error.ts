@@ -1,12 +1,12 @@
 // Turns a step's error into the value that the ledger saves, and that value into the same error for a later run.
 
 import { isDeepStrictEqual } from "node:util";
-import { hasBrand } from "../../copies.js";
-import * as errors from "../../errors.js";
-import { BusinessError, StepTimeoutError, SystemError } from "../../failures.js";
-import { JobFailedError } from "../../job.js";
-import { clip, decode, encode } from "../../json.js";
-import { messageOf, peek } from "../../thrown.js";
+import * as errors from "../../model/errors.js";
+import { BusinessError, StepTimeoutError, SystemError } from "../../model/failures.js";
+import { JobFailedError } from "../../model/job.js";
+import { clip, decode, encode } from "../../model/json.js";
+import { messageOf, peek } from "../../model/thrown.js";
+import { hasBrand } from "../../runtime/copies.js";
 import { type Data, fromData, Packer } from "./error-data.js";
 import { guard, type Halt, originalOf, standInFor } from "./stand-in.js";
 

@@ -1,6 +1,6 @@
 // Gives each transactional step a savepoint, so that one which fails leaves no writes and its transaction can go on.
 
-import { ValidationError } from "../../errors.js";
+import { ValidationError } from "../../model/errors.js";
 import type { Database } from "../../transaction/connection.js";
 import { explain, newSavepoint, NoTransactionError } from "../../transaction/step.js";
 import type { Attempt } from "../attempt.js";

@@ -1,10 +1,10 @@
 // The spans of steps and waits.
 
 import type { Attributes, Span } from "@opentelemetry/api";
-import { Suspension } from "../../errors.js";
-import { inChildSpan } from "../../opentelemetry.js";
-import { hasCause, summarize } from "../../thrown.js";
-import { markFailed, tracer } from "../../tracing.js";
+import { inChildSpan } from "../../hooks/opentelemetry.js";
+import { markFailed, tracer } from "../../hooks/tracing.js";
+import { Suspension } from "../../model/errors.js";
+import { hasCause, summarize } from "../../model/thrown.js";
 
 // A scope of their own lets an application filter these many spans.
 const SCOPE = "acta-client/steps";

@@ -1,6 +1,6 @@
 // Guards the parts of a replayed error that could not be rebuilt. A handler that uses one would take another path.
 
-import { isPeeking } from "../../thrown.js";
+import { isPeeking } from "../../model/thrown.js";
 
 /** Fails the job and throws. It returns only after the run has ended, when nothing depends on the error any more. */
 export type Halt = (why: string) => void;

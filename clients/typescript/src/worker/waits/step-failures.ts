@@ -1,6 +1,6 @@
 // The failures of a run's steps. One is saved once the handler acts on it, so that later runs take the same path.
 
-import { causesOf } from "../../thrown.js";
+import { causesOf } from "../../model/thrown.js";
 import type { Facts } from "../outcome.js";
 import { passTurns } from "./branches.js";
 import type { Journal } from "./journal.js";

@@ -1,8 +1,8 @@
 // The names of steps and waits.
 
 import { createHash } from "node:crypto";
-import { ValidationError } from "../../errors.js";
-import { checkLabel } from "../../names.js";
+import { ValidationError } from "../../model/errors.js";
+import { checkLabel } from "../../model/names.js";
 
 /** The ledger's log of signals and timeouts. */
 export const ENTRY_PREFIX = "wait:";

@@ -1,8 +1,8 @@
 // The steps of one run. A plain step is saved by a request, and a transactional one in the application's transaction.
 
-import { ApiError, CancelledError, LeaseLostError, Suspension } from "../../errors.js";
-import { decode } from "../../json.js";
-import { formatMoment } from "../../time.js";
+import { ApiError, CancelledError, LeaseLostError, Suspension } from "../../model/errors.js";
+import { decode } from "../../model/json.js";
+import { formatMoment } from "../../model/time.js";
 import type { Database } from "../../transaction/connection.js";
 import { isConflict } from "../../transaction/faults.js";
 import { NoTransactionError, type StepRecord } from "../../transaction/step.js";

@@ -1,11 +1,11 @@
 // What has become of the transactions in which a run has called steps.
 
+import type { Wire } from "../../model/wire.js";
 import { abortFinished, watchAborts } from "../../transaction/aborts.js";
 import type { Database } from "../../transaction/connection.js";
 import { isBroken, isCancel, isConflict, isConnectionError } from "../../transaction/faults.js";
 import type { StepRecord } from "../../transaction/step.js";
 import { stepRecordOf } from "../../transaction/writer.js";
-import type { Wire } from "../../wire.js";
 import type { Journal } from "./journal.js";
 
 export class Transactions {

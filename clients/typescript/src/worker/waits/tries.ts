@@ -1,15 +1,15 @@
 // Calls a step's function: with a timeout for each try, and again after a failure.
 
-import type { StepContext, StepOptions } from "../../active-job.js";
-import { onAbort, pause } from "../../bounds.js";
-import { ValidationError } from "../../errors.js";
-import { BusinessError, StepTimeoutError } from "../../failures.js";
-import { checkOptions } from "../../items.js";
-import { clip } from "../../json.js";
-import { messageOf } from "../../thrown.js";
-import { milliseconds, startTimer } from "../../time.js";
-import { performance } from "../../timers.js";
-import type { Wire } from "../../wire.js";
+import { checkOptions } from "../../items/items.js";
+import type { StepContext, StepOptions } from "../../model/active-job.js";
+import { ValidationError } from "../../model/errors.js";
+import { BusinessError, StepTimeoutError } from "../../model/failures.js";
+import { clip } from "../../model/json.js";
+import { messageOf } from "../../model/thrown.js";
+import { milliseconds, startTimer } from "../../model/time.js";
+import type { Wire } from "../../model/wire.js";
+import { onAbort, pause } from "../../runtime/bounds.js";
+import { performance } from "../../runtime/timers.js";
 import { asRoot } from "./async-stack.js";
 import { CallError, type Calls, type StepCall } from "./calls.js";
 import type { DueWaits } from "./due-waits.js";

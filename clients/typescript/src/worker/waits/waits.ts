@@ -1,10 +1,10 @@
 // The waits and patches of one run. The server decides about each; this counts the calls and suspends the handler.
 
-import { ValidationError } from "../../errors.js";
-import { type ChildCounts, toChildCounts } from "../../job.js";
-import { checkName } from "../../names.js";
-import type { Moment } from "../../time.js";
-import type { Wire } from "../../wire.js";
+import { ValidationError } from "../../model/errors.js";
+import { type ChildCounts, toChildCounts } from "../../model/job.js";
+import { checkName } from "../../model/names.js";
+import type { Moment } from "../../model/time.js";
+import type { Wire } from "../../model/wire.js";
 import type { Calls } from "./calls.js";
 import type { DueWaits } from "./due-waits.js";
 import type { Family } from "./family.js";

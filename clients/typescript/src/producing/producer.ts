@@ -1,0 +1,163 @@
+// Enqueues over HTTP, or in the caller's transaction.
+
+import { uploadInputs } from "../attachments/upload.js";
+import { writeThrough, writeThroughAtOnce } from "../hooks/enqueue-hooks.js";
+import type { Hooks } from "../hooks/middleware.js";
+import { activeTraceparent, traceHeaders } from "../hooks/tracing.js";
+import { type Batch, prepare, type Target } from "../items/batch.js";
+import type { Added, EnqueueOptions, Staged, TransactionOptions } from "../items/enqueued.js";
+import { type CheckedItem, formatItems, JOB_OPTIONS, type NamedItem } from "../items/items.js";
+import { ActaError, refuseUnknown, ValidationError } from "../model/errors.js";
+import { bareNamesHeader, checkFlag, keyHeader, newEnqueueKey } from "../model/names.js";
+import { limitMs } from "../model/time.js";
+import type { Wire } from "../model/wire.js";
+import type { Announcer } from "../private-server/announcer.js";
+import { isPostgresUrl } from "../private-server/url.js";
+import { bounded, CALL_OPTIONS, CallSignal, checkSignal, onAbort } from "../runtime/bounds.js";
+import { program } from "../runtime/program.js";
+import type { Post } from "../sharing/caller.js";
+import { Lines } from "../sharing/lines.js";
+import { adapt, type Database } from "../transaction/connection.js";
+import { writerOf } from "../transaction/writer.js";
+import { batchTryMs, type Http, type Request } from "../transport/http.js";
+
+type Options = Omit<EnqueueOptions, "connection"> & Partial<Omit<TransactionOptions, "idempotencyKey" | "attachments">>;
+
+const MAX_ITEMS = 250_000;
+const OPTIONS = [...CALL_OPTIONS, "idempotencyKey", "connection", "wake"];
+const SINGLE_OPTIONS = [...JOB_OPTIONS, ...OPTIONS];
+const NAMED_SINGLE_OPTIONS = ["name", ...SINGLE_OPTIONS];
+// A private server opens or creates its ledger at the first request.
+const OPEN: Request = { method: "GET", path: "/healthz", answersInText: true };
+
+export class Producer {
+  readonly #lines = new Lines();
+
+  constructor(
+    private readonly http: Http,
+    private readonly wake: boolean,
+    private readonly hooks: Hooks["enqueue"],
+    /** Set if the client has a private server, and lacks the option `relay`. */
+    private readonly announcer: Announcer | undefined,
+  ) {}
+
+  one(target: Target, payload: unknown, options: Options & NamedItem): Promise<Added | Staged> {
+    const results = this.#enqueue(target, options, () => {
+      refuseUnknown(options, target.definition ? SINGLE_OPTIONS : NAMED_SINGLE_OPTIONS);
+      const item: Record<string, unknown> = { payload };
+      for (const [name, value] of Object.entries(options)) if (!OPTIONS.includes(name)) item[name] = value;
+      return prepare(this.http.cipher, target, [item], 1, true);
+    });
+    return this.#announced(
+      results.then(([result]) => result as Added | Staged),
+      options,
+    );
+  }
+
+  many(target: Target, items: Iterable<NamedItem>, options: Options): Promise<(Added | Staged)[]> {
+    const results = this.#enqueue(target, options, () => {
+      refuseUnknown(options, OPTIONS);
+      return prepare(this.http.cipher, target, items, MAX_ITEMS);
+    });
+    return this.#announced(results, options);
+  }
+
+  /** The rows are written by then, so the call's timeout must not end this wait. */
+  #announced<T>(written: Promise<T>, options: Options | null): Promise<T> {
+    return this.announcer && options?.connection !== undefined ? this.announcer.after(written) : written;
+  }
+
+  /** Not `async`: a synchronous transaction awaits nothing, so only an error that is thrown at once rolls it back. */
+  #enqueue({ queue }: Target, options: Options, makeBatch: () => Batch): Promise<(Added | Staged)[]> {
+    if (program.isStarting) {
+      throw new ActaError(
+        "each child process runs this program up to run(), and would repeat this enqueue; " +
+          "give `isolation` a module, or a bundle, that only exports the worker",
+      );
+    }
+    const connection = (options as Options | null)?.connection;
+    const database = connection === undefined ? undefined : adapt(connection);
+    return database?.maybeSynchronous
+      ? this.#stageAtOnce(database, queue, makeBatch(), options)
+      : this.#write(database, queue, makeBatch, options);
+  }
+
+  #write(
+    database: Database | undefined,
+    queue: string,
+    makeBatch: () => Batch,
+    options: Options,
+  ): Promise<(Added | Staged)[]> {
+    return bounded(options, this.http.timeoutMs, async (scope) => {
+      const batch = makeBatch();
+      const wake = checkFlag("wake", options.wake ?? this.wake);
+      return writeThrough<(Added | Staged)[]>(this.hooks, batch, async (items) => {
+        if (database) adaptToTransaction(items, options);
+        if (items.length === 0) return [];
+        // After a timeout the caller may have ended the transaction, and a statement would run outside it.
+        scope.signal.throwIfAborted();
+        if (!database) {
+          for (const item of items) item.givenQueue = batch.target.givenQueue;
+          // A private server joins concurrent enqueues itself.
+          if (this.http.transport.isPrivate) return this.#post(queue, items, scope, options.idempotencyKey);
+          return this.#lines.add(queue, items, options.idempotencyKey, scope, (...all) => this.#post(queue, ...all));
+        }
+        const enqueue = { queue, items, outbox: this.http.outbox, wake };
+        const writer = writerOf(this.http, this.announcer);
+        if (database.dialect !== "postgres") return writer.toOutbox(database, enqueue, scope.signal);
+        const createLedger = isPostgresUrl(this.http.transport.url()) ? () => this.http.send(OPEN, scope) : undefined;
+        return writer.toPostgres(database, { createLedger, ...enqueue }, scope.signal);
+      });
+    });
+  }
+
+  /** Runs the statement before it returns, so that the job cannot be written after the transaction has ended. */
+  #stageAtOnce(database: Database, queue: string, batch: Batch, options: Options): Promise<Staged[]> {
+    if (options.timeout !== undefined) limitMs("timeout", options.timeout);
+    checkSignal(options.signal);
+    options.signal?.throwIfAborted();
+    return writeThroughAtOnce(this.hooks, batch, (items) => {
+      adaptToTransaction(items, options);
+      const enqueue = { queue, items, outbox: this.http.outbox, wake: false };
+      const ended = new CallSignal();
+      const staged = items.length === 0 ? [] : writerOf(this.http, this.announcer).toOutbox(database, enqueue, ended);
+      if (Array.isArray(staged)) return Promise.resolve(staged);
+      return bounded(options, this.http.timeoutMs, ({ signal }) => {
+        onAbort(signal, () => ended.abort(signal.reason));
+        return staged;
+      });
+    });
+  }
+
+  async #post(queue: string, ...[items, scope, key, shared]: Parameters<Post>): Promise<Added[]> {
+    // First, so that an invalid key is refused before any upload.
+    const headers = { "idempotency-key": key === undefined ? newEnqueueKey() : keyHeader(key) };
+    const bareNames = bareNamesHeader(items.find(({ givenQueue }) => givenQueue !== queue)?.givenQueue);
+    Object.assign(headers, !shared && traceHeaders(), bareNames);
+    if (items.some(({ files }) => files)) await uploadInputs(this.http.send.bind(this.http), queue, items, scope, key);
+    const path = `/queues/${queue}/items${shared && items.length > 1 ? "?shared=true" : ""}`;
+    const json = `{"items":${formatItems(items)}}`;
+    const request: Request = { method: "POST", path, body: json, headers, tryMs: batchTryMs(items.length), ...shared };
+    const { body } = await this.http.send<Wire<"AddedItems">>(request, scope);
+    for (const warning of body.warnings ?? []) this.http.logger.warn(`${queue}: ${warning}`);
+    return body.items.map(({ id, created, payloadDiffers = false, replaced = false }) => ({
+      id,
+      created,
+      payloadDiffers,
+      replaced,
+    }));
+  }
+}
+
+function adaptToTransaction(items: CheckedItem[], options: Options): void {
+  if (options.idempotencyKey !== undefined) {
+    throw new ValidationError("idempotencyKey applies only over HTTP; with a connection, use dedupKey");
+  }
+  if (items.some(({ files }) => files)) {
+    throw new ValidationError(
+      "attachments cannot be written in your transaction; enqueue this job without a connection",
+    );
+  }
+  const traceparent = activeTraceparent();
+  if (traceparent) for (const { fields } of items) fields.traceparent ??= traceparent;
+}
