@@ -4,7 +4,7 @@ import type { JobRef } from "../model/job.js";
 import type { CallOptions } from "../runtime/bounds.js";
 import type { Connection } from "../transaction/connection.js";
 
-/** For an enqueue over HTTP. */
+/** For an enqueue through the server. */
 export interface EnqueueOptions extends CallOptions {
   /** Makes it safe to repeat the whole call. Without it, each call has a random key, which covers its own retries. */
   idempotencyKey?: string | undefined;
@@ -12,7 +12,7 @@ export interface EnqueueOptions extends CallOptions {
 }
 
 /**
- * For an enqueue in your own transaction, which does not send the job over HTTP.
+ * For an enqueue in your own transaction, which does not send the job to the server.
  *
  * Your connection writes the job, so it commits or rolls back with your rows. If the database is PostgreSQL and holds
  * the ledger, the job goes to `acta.enqueue_many` and the result has its id. The transaction must then be READ
@@ -39,7 +39,7 @@ export interface EnqueueOptions extends CallOptions {
  * back. An asynchronous validator is refused there, unless the connection is an asynchronous Drizzle driver.
  */
 export interface TransactionOptions extends CallOptions {
-  /** Where it is `undefined`, the job goes over HTTP, outside any transaction. */
+  /** Where it is `undefined`, the job goes to the server, outside any transaction. */
   connection: Connection | undefined;
   /** Notify a PostgreSQL ledger's workers at the commit. By default it is the client's `wake`. */
   wake?: boolean | undefined;

@@ -1,4 +1,4 @@
-// Enqueues over HTTP, or in the caller's transaction.
+// Enqueues through the server, or in the caller's transaction.
 
 import { uploadInputs } from "../attachments/upload.js";
 import { writeThrough, writeThroughAtOnce } from "../hooks/enqueue-hooks.js";
