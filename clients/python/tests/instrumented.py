@@ -12,13 +12,13 @@ from sentry_sdk.integrations.logging import LoggingIntegration
 LIBRARIES = [
     "Asyncio",
     "AsyncPG",
-    "HTTPXClient",
     "Psycopg",
     "Psycopg2",
     "PyMySQL",
     "SQLAlchemy",
     "SQLite3",
     "Threading",
+    "URLLib3",
 ]
 
 events, spans, provider = [], InMemorySpanExporter(), TracerProvider()
@@ -32,7 +32,7 @@ class Memory(sentry_sdk.Transport):
 
 def instrument(*libraries):
     for name in libraries:
-        module = importlib.import_module(f"opentelemetry.instrumentation.{name.removesuffix('Client').lower()}")
+        module = importlib.import_module(f"opentelemetry.instrumentation.{name.lower()}")
         instrumentor = getattr(module, f"{name}Instrumentor")()
         instrumentor.instrument(tracer_provider=provider, skip_dep_check=True)
         assert instrumentor.is_instrumented_by_opentelemetry

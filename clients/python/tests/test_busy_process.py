@@ -12,7 +12,7 @@ import anyio.to_thread
 import pytest
 
 import acta
-from acta._transport.pools import _ASYNC_REQUESTS
+from acta._transport.turns import _ASYNC_REQUESTS
 from support import TIMEOUT, eventually
 
 
@@ -132,8 +132,8 @@ def test_a_slow_file_is_not_blamed_on_the_server(client, queue, release):
 
 
 def test_waiting_for_a_turn_is_not_blamed_on_the_server(proxy, queue, release, monkeypatch):
-    monkeypatch.setattr("acta._transport.pools._ASYNC_REQUESTS", 1)
-    monkeypatch.setattr("acta._transport.pools._MAX_SLOW_REQUESTS", 0)
+    monkeypatch.setattr("acta._transport.turns._ASYNC_REQUESTS", 1)
+    monkeypatch.setattr("acta._transport.turns._MAX_SLOW_REQUESTS", 0)
     proxy.on_request = lambda *_: release.wait(TIMEOUT)
     job = queue.enqueue()
 
@@ -149,13 +149,10 @@ def test_waiting_for_a_turn_is_not_blamed_on_the_server(proxy, queue, release, m
     assert "waiting for its other requests" in timeout_of(behind_another_call, release)
 
 
-def test_a_blocked_event_loop_is_not_blamed_on_the_server(proxy, queue, release):
+def test_an_answer_that_comes_while_the_event_loop_is_blocked_is_no_timeout(proxy, queue):
     async def while_blocked():
-        def block_the_loop(*_):
-            loop.call_soon_threadsafe(time.sleep, 1.2)
-            release.wait(TIMEOUT)
+        loop = asyncio.get_running_loop()
+        proxy.on_request = lambda *_: loop.call_soon_threadsafe(time.sleep, 3.2)
+        return await acta.AsyncClient(proxy.url, timeout=3).queue(queue.name).enqueue()
 
-        loop, proxy.on_request = asyncio.get_running_loop(), block_the_loop
-        await acta.AsyncClient(proxy.url, timeout=1).queue(queue.name).enqueue()
-
-    assert "event loop was blocked" in timeout_of(while_blocked, release)
+    assert asyncio.run(while_blocked()).created

@@ -1,8 +1,9 @@
-"""What gateways may do with a blocking client's connection. The server here sends the bytes that a test gives it."""
+"""What gateways may do with a client's connection. The server here sends the bytes that a test gives it."""
 
+import asyncio
 import gzip
 import json
-import logging
+import queue
 import socket
 import threading
 import time
@@ -10,7 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from http.client import parse_headers
 
-import httpcore
 import pytest
 
 import acta
@@ -75,7 +75,7 @@ def peer(listen):
 @pytest.fixture
 def client(peer, monkeypatch):
     """It makes one attempt, so no retry hides a fault. A stall of the machine ends none of its connections."""
-    monkeypatch.setattr("acta._transport.pools._LIMITS.keepalive_expiry", TIMEOUT)
+    monkeypatch.setattr("acta._transport.flight._KEEP_ALIVE", TIMEOUT)
     with acta.Client(peer.url, retry_for=0) as client:
         yield client
 
@@ -138,19 +138,19 @@ def test_a_connection_that_the_server_has_closed_costs_no_attempt(peer, client, 
 
 
 BROKEN = {
-    "nothing": (b"", "without sending a response"),
-    "half a head": (OK, "without sending a response"),
-    "half a body": (sized()[:-1], "complete message body"),
-    "no last chunk": (CHUNKED + b"\r\n" + chunks(BODY)[:-3], "incomplete chunked read"),
-    "another protocol": (b"SSH-2.0-OpenSSH\r\n", "without sending a response"),
-    "status": (sized().replace(b"200", b"2x0"), "illegal status line"),
-    "header": (sized(OK + b"no colon\r\n"), "illegal header line"),
-    "endless head": (OK + b"X: y\r\n" * 50_000, "too long"),
-    "negative length": (OK + b"Content-Length: -1\r\n\r\n", "bad Content-Length"),
-    "two lengths": (sized(OK + b"Content-Length: 3\r\n"), "conflicting Content-Length"),
-    "coding": (OK + b"Transfer-Encoding: gzip\r\n\r\n", "Only Transfer-Encoding: chunked"),
-    "chunk size": (CHUNKED + b"\r\n-1\r\n", "illegal chunk header"),
-    "long chunk": (CHUNKED + b"\r\n1\r\nab\r\n0\r\n\r\n", "chunk (footer|header)"),
+    "nothing": (b"", "without response"),
+    "half a head": (OK, "in the middle of its response"),
+    "half a body": (sized()[:-1], "IncompleteRead"),
+    "half a body without a length": (OK + b"\r\n" + BODY[:-1], "ended early"),
+    "no last chunk": (CHUNKED + b"\r\n" + chunks(BODY)[:-3], "IncompleteRead"),
+    "another protocol": (b"SSH-2.0-OpenSSH\r\n", "BadStatusLine"),
+    "status": (sized().replace(b"200", b"2x0"), "BadStatusLine"),
+    "endless head": (OK + b"X: y\r\n" * 50_000, "more than 100 headers"),
+    "negative length": (OK + b"Content-Length: -1\r\n\r\n", "ended early"),
+    "two lengths": (sized(OK + b"Content-Length: 3\r\n"), "multiple unmatching values"),
+    "coding": (OK + b"Transfer-Encoding: gzip\r\n\r\n", "ended early"),
+    "chunk size": (CHUNKED + b"\r\n-1\r\n", "IncompleteRead"),
+    "long chunk": (CHUNKED + b"\r\n1\r\nab\r\n0\r\n\r\n", "IncompleteRead"),
 }
 
 
@@ -218,42 +218,11 @@ def test_only_an_answer_with_a_cookie_reaches_the_jar(peer, client, monkeypatch)
     assert seen == [2]
 
 
-@pytest.mark.parametrize(("method", "body"), [("GET", None), ("DELETE", None), ("POST", None), ("PUT", b'"\xc3\xa9"')])
-def test_a_request_has_the_headers_that_httpx_would_give_it(peer, client, method, body):
-    headers = {"content-type": "text/plain", "Idempotency-Key": "k"}
-    client._http.call(Request(method, "/a", body, headers=headers))
-    headers["Acta-Ledger"] = "unknown"
-    own = client._http.connections._pools._clients.get()
-    usual = own.build_request(method, peer.url, content=body, headers=headers)
-    sent = [(name.lower(), value) for name, value in peer.requests[0].items()]
-    assert sorted(sent) == sorted(usual.headers.multi_items())
-    assert sent[0][0] == "host"
-
-
 @pytest.mark.parametrize("value", ["a\r\nX: b", "a\nb", "a\rb"])
 def test_a_header_with_a_line_break_is_refused(peer, client, value):
-    with pytest.raises(ValueError, match="invalid request"):
+    with pytest.raises(ValueError, match="Invalid header value"):
         client._http.call(Request("GET", "/a", headers={"Note": value}))
     assert peer.requests == []
-
-
-def test_httpx_logs_each_request(peer, client, caplog):
-    caplog.set_level(logging.INFO, "httpx")
-    client._http.call(Request("GET", "/a", params={"b": "c d"}))
-    assert caplog.messages == [f'HTTP Request: GET {peer.url}/a?b=c+d "HTTP/1.1 200 OK"']
-
-
-def test_a_tool_that_patches_httpcore_sees_each_request(peer, client, monkeypatch):
-    """Applications' tests do that through respx and vcrpy."""
-
-    def record(pool, request):
-        targets.append(request.url.target)
-        return handle(pool, request)
-
-    targets, handle = [], httpcore.ConnectionPool.handle_request
-    monkeypatch.setattr(httpcore.ConnectionPool, "handle_request", record)
-    client._http.call(Request("GET", "/a"))
-    assert targets == [b"/a"]
 
 
 def test_each_thread_gets_its_own_answers(peer, client):
@@ -264,21 +233,37 @@ def test_each_thread_gets_its_own_answers(peer, client):
     assert len(peer.accepted) <= 8
 
 
-def test_the_connections_of_a_burst_expire_while_one_stays_in_use(peer, client, monkeypatch):
-    def together(_):
-        burst.wait(TIMEOUT)
-        return [sized()]
+def test_an_idle_connection_is_not_used_for_ever(peer, client, skip_time):
+    """A firewall may have dropped it in silence."""
+    client.queue("q").enqueue()
+    skip_time(TIMEOUT + 1)
+    client.queue("q").enqueue()
+    eventually(lambda: len(peer.ended) == 1)
+    assert len(peer.accepted) == 2
 
-    skipped, burst, peer.answer, monotonic = [], threading.Barrier(3), together, time.monotonic
-    monkeypatch.setattr("time.monotonic", lambda: monotonic() + sum(skipped))
-    for call in [background(lambda: client._http.call(Request("GET", "/a"))) for _ in range(3)]:
-        call.result(TIMEOUT)
-    peer.answer = lambda _: [sized()]
-    for _ in range(2):
-        skipped.append(0.6 * TIMEOUT)
-        client.queue("q").enqueue()
-    eventually(lambda: len(peer.ended) == 2)
-    assert len(peer.accepted) == 3
+
+def test_a_cancelled_coroutine_hangs_up(peer):
+    async def main():
+        call = asyncio.create_task(acta.AsyncClient(peer.url).retry("j1"))  # It would wait for two minutes.
+        await asyncio.to_thread(eventually, lambda: peer.requests)
+        call.cancel()
+
+    peer.answer = lambda _: []
+    asyncio.run(main())
+    eventually(lambda: peer.ended)
+    assert len(peer.requests) == 1
+
+
+def test_a_signal_handler_may_call_while_its_thread_is_inside_the_pool(peer, client, monkeypatch):
+    def take_in_a_handler(pool):
+        monkeypatch.undo()
+        added.append(client.queue("q").enqueue())
+        return take(pool)
+
+    take, added = queue.LifoQueue._get, []
+    monkeypatch.setattr(queue.LifoQueue, "_get", take_in_a_handler)
+    added.append(background(client.queue("q").enqueue).result(TIMEOUT))
+    assert len(added) == len(peer.requests) == 2
 
 
 def test_a_connection_serves_only_its_own_server(peer, client, listen):

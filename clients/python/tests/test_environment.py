@@ -28,7 +28,7 @@ class Recorder(BaseHTTPRequestHandler):
         self.rfile.read(int(self.headers.get("content-length", 0)))
         logins = [value[6:] for name, value in self.headers.items() if "authorization" in name.lower()]
         self.server.seen.append((self.path, *(b64decode(login).decode() for login in logins)))
-        self.send_response(self.server.status)
+        self.send_response(200 if (self.command, self.server.status) == ("CONNECT", 204) else self.server.status)
         self.end_headers()
 
     def do_CONNECT(self):
@@ -184,7 +184,7 @@ def test_no_proxy(listen, call, host, exceptions, is_direct):
     [
         ("http://q.acta.test", "socks4://ops:{}@127.0.0.1:{}", "all_proxy must start with"),
         ("http://q.acta.test", "http://ops:{}/x@127.0.0.1:{}", "all_proxy is not a valid URL"),
-        ("http://[2001:db8::7]", "http://ops:{}@127.0.0.1:{}", "IPv6"),
+        ("http://[2001:db8::7]", "http://ops:{}@127.0.0.1:{}", "407.* the proxy's URL"),
         ("http://q.acta.test", "http://ops:{}@127.0.0.1:{}", "407.* the proxy's URL"),
         ("https://q.acta.test:{}", "http://ops:{}@127.0.0.1:{}", "through the proxy 127.0.0.1.*407"),
     ],
@@ -199,3 +199,31 @@ def test_a_proxys_fault_is_explained_without_its_password(listen, call, url, pro
 
 def test_a_proxy_that_is_not_needed_may_be_unusable(listen, call):
     call(f"http://q.acta.test:{listen().port}", ALL_PROXY="socks4://127.0.0.1", no_proxy="acta.test")
+
+
+def test_a_socks_proxy_looks_up_the_name(listen, call):
+    def serve():
+        with listener.accept()[0] as client, socket.create_connection(("127.0.0.1", server.port)) as target:
+            for reply in b"\5\2", b"\1\0", b"\5\0\0\1" + bytes(6):
+                messages.append(client.recv(65536))
+                client.sendall(reply)
+            peers = {target: client, client: target}
+            while data := (ready := select.select(list(peers), [], [])[0][0]).recv(65536):
+                peers[ready].sendall(data)
+
+    server, messages = listen(), []
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        background(serve)
+        call(f"http://q.acta.test:{server.port}", all_proxy=f"socks5://{LOGIN}@127.0.0.1:{listener.getsockname()[1]}")
+    assert (b"ops@corp" in messages[1], b"q.acta.test" in messages[2]) == (True, True)
+    assert server.seen == [("/jobs/j/cancel",)]
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_context_or_no_verification_is_used_as_it_is(listen, call):
+    context, url = ssl.create_default_context(cafile="own.pem"), f"https://other.test:{listen('own').port}"
+    with pytest.raises(acta.ActaError, match="not trusted"):
+        call(url, verify=context)
+    context.check_hostname = False
+    call(url, verify=context)
+    call(url, verify=False)

@@ -63,7 +63,7 @@ import os, acta, instrumented
 from opentelemetry import trace
 
 trace.set_tracer_provider(instrumented.provider)
-instrumented.instrument("HTTPXClient", "Threading", "Asyncio")
+instrumented.instrument("URLLib3", "Threading", "Asyncio")
 queue = acta.Client().queue(os.environ["QUEUE"])
 worker = acta.Worker(queue)
 worker.handler("one")(lambda item: item.log("traced"))
@@ -111,4 +111,4 @@ def test_every_driver_and_the_async_client_work_when_instrumented():
     ]
     servers = {f"ACTA_TEST_{kind.upper()}": url or "" for kind, url in SERVERS.items()}
     output = run(*command, cwd=TESTS, ACTA_TEST_ORCHESTRATOR=BINARY, **servers)
-    assert "spans of asyncpg httpx psycopg psycopg2 pymysql sqlalchemy sqlite3" in output
+    assert "spans of asyncpg psycopg psycopg2 pymysql sqlalchemy sqlite3 urllib3" in output

@@ -86,7 +86,7 @@ class AsyncClient(BaseClient):
 
     async def aclose(self) -> None:
         """Close the connections, as `Client.close` does. Another call opens new ones."""
-        await self._http.connections.close_async()
+        self._http.connections.disconnect()
 
     def queue(self, name: str) -> AsyncQueue:
         """Refer to `jobs/NAME`, `transactions/NAME` or `plain/NAME`. A bare name is a transaction queue.

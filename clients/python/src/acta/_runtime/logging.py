@@ -23,8 +23,8 @@ def configure_logging(level: str) -> None:
     handler.setFormatter(_Formatter("%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s"))
     logging.basicConfig(level=level.upper(), handlers=[handler])
     logger.setLevel(logger.level or level.upper())
-    for name in ("httpx", "httpcore"):  # They would log each poll.
-        logging.getLogger(name).setLevel(logging.getLogger(name).level or logging.WARNING)
+    requests = logging.getLogger("urllib3")  # It would log each poll.
+    requests.setLevel(requests.level or logging.WARNING)
 
 
 def explain_exit(message: str, *arguments: object, error: BaseException | None = None) -> None:

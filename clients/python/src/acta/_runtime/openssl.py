@@ -66,7 +66,7 @@ class Socket(ssl.SSLSocket):
 
 
 class Buffered(ssl.SSLObject):
-    """The connection of a coroutine, which never waits."""
+    """A connection inside that to an HTTPS proxy. It never waits."""
 
     def do_handshake(self) -> None:
         between_forks(super().do_handshake)
@@ -76,6 +76,17 @@ class Buffered(ssl.SSLObject):
 
     def write(self, data: Any) -> int:
         return between_forks(super().write, data)
+
+
+class Context(ssl.SSLContext):
+    sslsocket_class = Socket
+    sslobject_class = Buffered
+
+    def wrap_socket(self, *args: Any, **options: Any) -> ssl.SSLSocket:
+        return between_forks(super().wrap_socket, *args, **options)
+
+    def wrap_bio(self, *args: Any, **options: Any) -> ssl.SSLObject:
+        return between_forks(super().wrap_bio, *args, **options)
 
 
 def _enter(thread: int) -> None:

@@ -22,7 +22,8 @@ def keep_from_forks(connection: socket.socket) -> socket.socket:
 def shut_down(connection: socket.socket) -> None:
     """Unlike `close`, this wakes the threads that wait for the socket, and ends the copies that forks have kept."""
     with suppress(OSError):
-        connection.shutdown(socket.SHUT_RDWR)
+        # Not by the method of a TLS socket, after which another thread's write would go out unencrypted.
+        socket.socket.shutdown(connection, socket.SHUT_RDWR)
 
 
 def _drop_inherited() -> None:

@@ -2,15 +2,18 @@
 
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 
 from .._model.exchange import Exchange, ReadTimeout, Response
 from .._runtime.process import PerProcess
 from .channel import Closed
 from .endpoint import Endpoint
+from .flight import Flight
 from .ledger_ids import LedgerIds
 from .pools import Pools
 from .private import PRIVATE_URL, PrivateServer
 from .trust import Verify
+from .turns import Turns
 
 # A call that a closing channel has left unsent goes to the next one at once, even if it is not repeatable.
 _CHANNEL_TRIES = range(3)
@@ -28,6 +31,7 @@ class Connections:
     def __init__(self, endpoint: Endpoint, verify: Verify) -> None:
         self._endpoint = endpoint
         self._pools = Pools(endpoint, verify)
+        self._turns = Turns()
         self._use = PerProcess(_Use)
 
     def request(self, exchange: Exchange, ledger_ids: LedgerIds) -> Response:
@@ -43,7 +47,7 @@ class Connections:
                 except Closed:
                     continue
         try:
-            return ledger_ids.note(place, self._pools.request(exchange, headers, private))
+            return ledger_ids.note(place, self._pools.request(Flight(exchange, self._pools.trust), headers, private))
         except ReadTimeout:
             _suspect(private)
             raise
@@ -58,22 +62,21 @@ class Connections:
                     if channel := private.channel():
                         answer = await channel.call_async(exchange, exchange.url[len(PRIVATE_URL) :], headers)
                         return ledger_ids.note(place, answer)
+        flight = Flight(exchange, self._pools.trust)
         try:
-            return ledger_ids.note(place, await self._pools.request_async(exchange, headers, private))
+            response = await self._turns.run(flight, partial(self._pools.request, flight, headers, private))
+            return ledger_ids.note(place, response)
         except ReadTimeout:
             _suspect(private)
             raise
 
     def close(self) -> None:
         self._use.get().is_closed = True
-        self._leave_servers()
+        self.disconnect()
+
+    def disconnect(self) -> None:
+        """The calls in progress go on, and a later one connects again."""
         self._pools.close()
-
-    async def close_async(self) -> None:
-        self._leave_servers()
-        await self._pools.close_async()
-
-    def _leave_servers(self) -> None:
         servers = self._use.get().servers
         for server in list(servers):
             servers.discard(server)

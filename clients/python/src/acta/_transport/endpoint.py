@@ -1,19 +1,14 @@
 """The server's address, token and proxy, held so that no traceback shows a secret among its variables."""
 
 import os
-import ssl
-from base64 import b64encode
 from collections.abc import Callable
-from urllib.parse import unquote_to_bytes
-
-import httpx
 
 from .._runtime.logger import logger
-from .._version import __version__
 from .ledger_ids import LedgerIds
 from .local_server import LocalServer
 from .private import PRIVATE_URL, Outboxes, PrivateServer, is_database_url, private_server
 from .proxies import find_proxy
+from .urls import SecretUrl
 
 DEFAULT_URL = "http://127.0.0.1:7878"
 
@@ -31,7 +26,7 @@ class Endpoint:
         self.has_answered = False
         self.ledger_ids = LedgerIds()
         self._token = token or os.environ.get("ACTA_TOKEN") or ""
-        self._proxy: httpx.URL | None = None
+        self.proxy: SecretUrl | None = None
         # Set for a server's URL without credentials.
         self.local: LocalServer | None = None
         self.outboxes = outboxes
@@ -48,8 +43,8 @@ class Endpoint:
 
     def use_private(self, find: Callable[[Outboxes], PrivateServer]) -> None:
         """Send each request to the private server that `find` returns then."""
-        self._find_private, self._fault, self._token, self._proxy = find, None, "", None
-        self.url, self._url, self.local = PRIVATE_URL, httpx.URL(PRIVATE_URL), None
+        self._find_private, self._fault, self._token, self.proxy = find, None, "", None
+        self.url, self._url, self.local = PRIVATE_URL, SecretUrl.parse(PRIVATE_URL), None
 
     @property
     def is_private(self) -> bool:
@@ -64,17 +59,14 @@ class Endpoint:
     def check(self) -> None:
         if self._fault:
             raise ValueError(self._fault)
-        if self._url.userinfo and self._token.strip():
+        if self._url.auth and self._token.strip():
             logger.warning("the token is not sent, because the credentials in the server's URL take its place")
 
     def _read(self, url: str) -> str | None:
         # Neither the URL nor the token is quoted: the two are easily swapped.
         source = "ACTA_URL" if self.is_from_environment else "the server's URL"
-        try:
-            self._url = httpx.URL(url)
-        except (httpx.InvalidURL, TypeError):
-            self._url = httpx.URL()
-        if self._url.scheme not in ("http", "https") or not self._url.raw_host:
+        self._url = SecretUrl.parse(url)
+        if self._url.scheme not in ("http", "https") or not self._url.host:
             return (
                 f"{source} must start with http:// or https:// and name a host, as in {DEFAULT_URL}, "
                 "or name a database, as in sqlite:acta.db or postgres://HOST/DATABASE"
@@ -83,13 +75,13 @@ class Endpoint:
             return f"{source} must have no query or fragment; percent-encode a ? or # in a password"
         if not (isinstance(self._token, str) and self._token.isascii() and self._token.strip().isprintable()):
             return "the token has invalid characters; use one from `orchestrator tokens create`"
-        # Without the credentials, because httpx logs each request's URL.
-        self.url = str(self._url.copy_with(userinfo=b"")).rstrip("/")
-        if not (self._url.userinfo or self._token.strip()):
+        # Without the credentials, because instrumentation records each request's URL.
+        self.url = self._url._replace(auth=None).url.rstrip("/")
+        if not (self._url.auth or self._token.strip()):
             self.local = LocalServer(self._url)
         if isinstance(proxy := find_proxy(self._url), str):
             return proxy
-        self._proxy = proxy
+        self.proxy = proxy
         return None
 
     @property
@@ -97,7 +89,7 @@ class Endpoint:
         """For messages."""
         if self._find_private:
             return "the private server"
-        return self._url.netloc.decode() + (f" through the proxy {self._proxy.netloc.decode()}" if self._proxy else "")
+        return f"{self._url.netloc} through the proxy {self.proxy.netloc}" if self.proxy else f"{self._url.netloc}"
 
     @property
     def ledger_id(self) -> str | None:
@@ -106,21 +98,15 @@ class Endpoint:
 
     def circle(self, ledger: str) -> str:
         """What the workers share that can report each other's deaths. A token can report only its own workers."""
-        credentials = self.headers()["Authorization"] if self._url.userinfo else self._token.strip()
+        credentials = self.authorization if self._url.auth else self._token.strip()
         return Secret(f"{ledger} {credentials}" if credentials else ledger)
 
-    def proxy(self, trust: Callable[[], ssl.SSLContext]) -> httpx.Proxy | None:
-        """The proxy, as an object whose `repr` hides the password."""
-        if not self._proxy:
-            return None
-        return httpx.Proxy(self._proxy, ssl_context=trust() if self._proxy.scheme == "https" else None)
+    @property
+    def hostname(self) -> str:
+        return self._url.bare_host
 
-    def headers(self) -> httpx.Headers:
-        """The headers of every request, as an object whose `repr` hides the token."""
-        headers = httpx.Headers({"User-Agent": f"acta-python/{__version__}", "Content-Type": "application/json"})
-        if self._url.userinfo:
-            user, _, password = self._url.userinfo.partition(b":")
-            headers["Authorization"] = "Basic " + b64encode(unquote_to_bytes(user + b":" + password)).decode()
-        elif self._token.strip():
-            headers["Authorization"] = f"Bearer {self._token.strip()}"
-        return headers
+    @property
+    def authorization(self) -> str | None:
+        if self._url.auth:
+            return Secret(self._url.basic_credentials)
+        return Secret(f"Bearer {self._token.strip()}") if self._token.strip() else None

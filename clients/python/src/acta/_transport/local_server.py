@@ -3,12 +3,11 @@
 import ipaddress
 import os
 
-import httpx
-
 from .._model.exchange import ConnectError
 from .._runtime.signs import folders, is_listening, is_private
 from .launcher import Address
 from .private import SHORTAGES
+from .urls import SecretUrl
 
 _Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
@@ -16,13 +15,12 @@ _Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 class LocalServer:
     """The servers that a URL may name on this machine. For another machine's URL there are none."""
 
-    def __init__(self, url: httpx.URL) -> None:
-        port = url.port or (443 if url.scheme == "https" else 80)
+    def __init__(self, url: SecretUrl) -> None:
         # By the name of its sign. The URL has the IP, because `localhost` may also lead to another user's listener.
-        self._urls = {
-            f"server-{ip}-{port}".replace(".", "-").replace(":", "-"): str(url.copy_with(host=str(ip))).rstrip("/")
-            for ip in _loopback_ips(url.host)
-        }
+        self._urls: dict[str, str] = {}
+        for ip in _loopback_ips(url.bare_host):
+            name = f"server-{ip}-{url.known_port}".replace(".", "-").replace(":", "-")
+            self._urls[name] = url._replace(host=f"[{ip}]" if ip.version == 6 else str(ip)).url.rstrip("/")
 
     def address(self) -> Address | None:
         """Ask before each request. Once the server has ended, any user's program may take its port."""

@@ -1,44 +1,57 @@
-"""Chooses the proxy that the environment names for the server."""
+"""Finds the proxy that the environment names for the server. urllib3 leaves that to its caller."""
 
 import importlib.util
 import ipaddress
 import os
 import re
+from typing import Any
 from urllib.request import getproxies
 
-import httpx
+import urllib3
+
+from .trust import Trust
+from .urls import SecretUrl
 
 
-def find_proxy(server: httpx.URL) -> httpx.URL | str | None:
+def find_proxy(server: SecretUrl) -> SecretUrl | str | None:
     """Return the proxy, or why it cannot be used. Raising would show its password among the frame's variables."""
     proxies = getproxies()
-    kind = server.scheme if proxies.get(server.scheme) else "all"
+    kind = server.scheme if server.scheme and proxies.get(server.scheme) else "all"
     exceptions = proxies.get("no") or os.environ.get("NO_PROXY", "")
-    if not (text := proxies.get(kind)) or _is_loopback(server.host):
+    if not (text := proxies.get(kind)) or _is_loopback(server.bare_host):
         return None
     if any(_matches(entry, server) for entry in exceptions.lower().replace(",", " ").split()):
         return None
     advice = "or add the server to no_proxy"
-    try:
-        proxy = httpx.URL(text if "://" in text else f"http://{text}")
-    except httpx.InvalidURL:
-        proxy = httpx.URL()
+    proxy = SecretUrl.parse(text if "://" in text else f"http://{text}")
     # An @ after the host ends a password with an unencoded delimiter.
-    if not proxy.host or "@" in proxy.raw_path.decode() + proxy.fragment:
+    if not proxy.host or "@" in f"{proxy.request_uri}{proxy.fragment}":
         return f"{kind}_proxy is not a valid URL; percent-encode its user and password, {advice}"
     if proxy.scheme in ("socks5", "socks5h"):
-        return (
-            proxy if importlib.util.find_spec("socksio") else f"{kind}_proxy needs httpx[socks]; install it, {advice}"
-        )
+        has_socks = importlib.util.find_spec("socks")
+        return proxy if has_socks else f"{kind}_proxy needs urllib3[socks]; install it, {advice}"
     if proxy.scheme not in ("http", "https"):
         return f"{kind}_proxy must start with http://, https://, socks5:// or socks5h://; change it, {advice}"
-    if ":" in server.host:  # httpcore leaves out the brackets.
-        return f"{kind}_proxy cannot be asked for an IPv6 address; use a host name, {advice}"
     return proxy
 
 
+def manager_for(proxy: SecretUrl | None, trust: Trust | None, **options: Any) -> urllib3.PoolManager:
+    """`trust` is for an HTTPS proxy itself."""
+    if not proxy:
+        return urllib3.PoolManager(**options)
+    if proxy.scheme in ("socks5", "socks5h"):
+        from urllib3.contrib.socks import SOCKSProxyManager
+
+        # Under either scheme the proxy looks up the name, which this machine may be unable to do.
+        return SOCKSProxyManager(proxy._replace(scheme="socks5h").url, **options)
+    headers = {"Proxy-Authorization": proxy.basic_credentials} if proxy.auth else None
+    context = trust.current() if trust else None
+    address = f"{proxy.scheme}://{proxy.netloc}"
+    return urllib3.ProxyManager(address, proxy_headers=headers, proxy_ssl_context=context, **options)
+
+
 def _is_loopback(host: str) -> bool:
-    host = host.lower().rstrip(".")
+    host = host.rstrip(".")
     try:
         address = ipaddress.ip_address(host)
     except ValueError:
@@ -46,13 +59,12 @@ def _is_loopback(host: str) -> bool:
     return (getattr(address, "ipv4_mapped", None) or address).is_loopback
 
 
-def _matches(entry: str, server: httpx.URL) -> bool:
-    """An entry is `*`, an address, a network or a domain. Beyond what curl reads, it may have a scheme and a port."""
-    port = server.port or (443 if server.scheme == "https" else 80)
+def _matches(entry: str, server: SecretUrl) -> bool:
+    """An entry is `*`, an address, a network or a domain. The standard library knows no networks."""
     entry = re.sub(rf"^({server.scheme}|all)://|/$", "", entry)
     if entry.count(":") == 1 or "]" in entry:
-        entry = entry.removesuffix(f":{port}").strip("[]")
+        entry = entry.removesuffix(f":{server.known_port}").strip("[]")
     try:
-        return entry == "*" or ipaddress.ip_address(server.host) in ipaddress.ip_network(entry, strict=False)
+        return entry == "*" or ipaddress.ip_address(server.bare_host) in ipaddress.ip_network(entry, strict=False)
     except ValueError:
-        return f".{server.raw_host.decode().rstrip('.')}".endswith(f".{entry.lstrip('*').strip('.')}")
+        return f".{server.bare_host.rstrip('.')}".endswith(f".{entry.lstrip('*').strip('.')}")
