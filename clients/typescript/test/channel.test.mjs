@@ -44,7 +44,9 @@ test("clients and workers share one connection, and the calls of one tick share 
     const other = new Client().queue("plain/work");
     await queue.enqueue(-1, { lane: "a" });
     const before = writes[0].length;
-    await Promise.all(Array.from({ length: 20 }, (_, n) => (n % 2 ? queue : other).enqueue(n, { lane: "a" })));
+    // With a key of its own, each is a call of its own.
+    const enqueue = (n) => (n % 2 ? queue : other).enqueue(n, { lane: "a", idempotencyKey: "key " + n });
+    await Promise.all(Array.from({ length: 20 }, (_, n) => enqueue(n)));
     const burst = writes[0].slice(before).map((text) => text.match(/"POST"/g).length);
     const order = [];
     const handle = async (job) => order.push(await job.step("one", () => job.payload));

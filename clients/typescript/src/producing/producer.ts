@@ -98,8 +98,6 @@ export class Producer {
         scope.signal.throwIfAborted();
         if (!database) {
           for (const item of items) item.givenQueue = batch.target.givenQueue;
-          // A private server joins concurrent enqueues itself.
-          if (this.http.transport.isPrivate) return this.#post(queue, items, scope, options.idempotencyKey);
           return this.#lines.add(queue, items, options.idempotencyKey, scope, (...all) => this.#post(queue, ...all));
         }
         const enqueue = { queue, items, outbox: this.http.outbox, wake };
