@@ -66,6 +66,19 @@ impl Printer {
         if self.json { self.json(value) } else { self.line(text) }.map(|()| Exit::Done)
     }
 
+    /// [`Printer::result`] for each of many values, in few writes.
+    pub(crate) fn results<T: Serialize>(&self, values: &[T], text: impl Fn(&T) -> &str) -> Result<()> {
+        let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+        for value in values {
+            if self.json {
+                writeln!(out, "{}", self.json_line(value)?)
+            } else {
+                writeln!(out, "{}", safe(text(value)))
+            }?;
+        }
+        Ok(out.flush()?)
+    }
+
     /// JSON lines with `--json`, otherwise a table, or the message `empty`.
     pub(crate) fn list<T: Serialize>(
         &self,

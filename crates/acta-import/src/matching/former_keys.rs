@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use acta::internal::Records;
 use acta::internal::sha256;
 use acta::ops::{Added, JobView};
-use acta_core::interface::{JobQuery, RecordKind};
+use acta_core::interface::RecordKind;
 use acta_core::value::envelope::is_encrypted;
 use acta_core::value::if_found;
 use acta_core::{Error, Identity, JobId, Json, Label, Result};
@@ -160,7 +160,7 @@ impl Importer {
                 jobs.extend(key.map(|key| (key, job.id().clone())));
                 Ok(())
             };
-            self.ledger.jobs().for_each(JobQuery::new().import(import.id.as_str()), visit).await?;
+            self.visit_jobs(import, visit).await?;
         }
         let index = KeyIndex::new(jobs.keys().map(Label::as_str));
         let by_text: HashMap<_, _> = jobs.iter().map(|(key, job)| (key.as_str(), job)).collect();

@@ -247,14 +247,21 @@ impl Importer {
         if import.added > 0 || import.finished_at.is_some() {
             return Ok(import.added > 0);
         }
-        let mut query = JobQuery::new().import(import.id.as_str()).without_payloads();
-        import.narrow(&mut query);
         let mut is_found = false;
         let note = |_| {
             is_found = true;
             Ok(())
         };
-        if_found(self.ledger.jobs().for_each(query, note).await).map(|_| is_found)
+        self.visit_jobs(import, note).await.map(|()| is_found)
+    }
+
+    /// An import that was listed a moment ago may have been refused since, and then has neither jobs nor a record.
+    pub(crate) async fn visit_jobs(
+        &self,
+        import: &Import,
+        visit: impl FnMut(JobView) -> Result<()> + Send,
+    ) -> Result<()> {
+        if_found(self.ledger.jobs().for_each(JobQuery::new().import(import.id.as_str()), visit).await).map(drop)
     }
 
     /// The queue's imports among the ledger's latest 1,000, as they were last counted.

@@ -190,7 +190,10 @@ impl ImportOps<'_> {
         }
         let corrects = request.origins.is_some();
         let lines = request.file.as_ref().map_or_default(SourceFile::lines);
-        let (mut outcome, mut comparison) = match queue.add_file(&import, &request).await {
+        let added = queue.add_file(&import, &request).await;
+        // Recording a large file needs the memory.
+        drop(request);
+        let (mut outcome, mut comparison) = match added {
             Err(error) if !error.is_outcome_unknown() => {
                 // If this fails too, the first error says why.
                 let _ = self.forget_import(&import).await;

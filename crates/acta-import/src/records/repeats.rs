@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use acta::internal::grants::Right;
 use acta::ops::JobView;
-use acta_core::interface::JobQuery;
 use acta_core::model::JobSpec;
 use acta_core::value::envelope::is_encrypted;
 use acta_core::{Error, JobId, Name, Namespace, Result, State};
@@ -166,7 +165,7 @@ impl Importer {
             earlier.add(prints[0].stored());
             Ok(())
         };
-        self.ledger.jobs().for_each(JobQuery::new().import(import.id.as_str()), visit).await.map(drop)
+        self.visit_jobs(import, visit).await
     }
 
     /// The jobs of these imports that have neither succeeded nor been cancelled, by their prints.
@@ -182,7 +181,7 @@ impl Importer {
                 Ok(())
             };
             if import.counts.succeeded < import.added.max(1) {
-                self.ledger.jobs().for_each(JobQuery::new().import(import.id.as_str()), visit).await?;
+                self.visit_jobs(import, visit).await?;
             }
         }
         Ok(open)

@@ -43,7 +43,7 @@ pub(crate) fn values_by_notation(cell: &str) -> [Cow<'_, str>; NOTATIONS] {
         return boolean(text).map_or_else(same, |value| [(); NOTATIONS].map(|()| value.to_string().into()));
     }
     let both = |[one, other]: [Option<String>; 2]| Some([one.clone().or(other.clone())?, other.or(one)?]);
-    if let Some([point, comma]) = both(readings(&split_currency(text).map_or(text.into(), |(_, bare)| bare))) {
+    if let Some([point, comma]) = both(readings(split_currency(text).as_ref().map_or(text, |(_, bare)| bare))) {
         return [&point, &comma, &point, &comma].map(|number| plain_number(number).to_owned().into());
     }
     match both(date_readings(text, true)) {

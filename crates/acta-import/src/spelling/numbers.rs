@@ -8,8 +8,10 @@ const SPACES: [char; 3] = [' ', '\u{a0}', '\u{202f}'];
 const UNITS: [char; 5] = ['%', '$', '€', '£', '¥'];
 const CURRENCY_SIGNS: [char; 12] = ['$', '€', '£', '¥', '₹', '₩', '₽', '₺', '₪', '₫', '฿', '₴'];
 /// Other letters beside a number may be a unit or a sign, as `CR` is.
-const CURRENCIES: &str = "AED AUD BRL CAD CHF CNY CZK DKK EUR GBP HKD HUF ILS INR JPY KRW MXN NOK NZD PLN RON SAR SEK SGD \
-    TRY USD ZAR Ft Kč kr zł";
+const CURRENCIES: [&str; 31] = [
+    "AED", "AUD", "BRL", "CAD", "CHF", "CNY", "CZK", "DKK", "EUR", "GBP", "HKD", "HUF", "ILS", "INR", "JPY", "KRW",
+    "MXN", "NOK", "NZD", "PLN", "RON", "SAR", "SEK", "SGD", "TRY", "USD", "ZAR", "Ft", "Kč", "kr", "zł",
+];
 
 /// The character before a number's fraction. The other one may separate its thousands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,11 +115,12 @@ pub fn split_currency(text: &str) -> Option<(&str, String)> {
     // Such as US$ and R$.
     let sign = currency.trim_start_matches(|letter: char| letter.is_ascii_uppercase());
     let is_sign = sign.chars().count() == 1 && sign.starts_with(CURRENCY_SIGNS) && currency.len() <= sign.len() + 2;
+    if !is_sign && !CURRENCIES.contains(&currency) {
+        return None;
+    }
     let (before, after) = text.split_once(currency)?;
     let has_digits = |part: &str| part.contains(|character: char| character.is_ascii_digit());
-    let is_currency = is_sign || CURRENCIES.split(' ').any(|known| known == currency);
-    (is_currency && has_digits(before) != has_digits(after))
-        .then(|| (currency, format!("{}{}", before.trim(), after.trim())))
+    (has_digits(before) != has_digits(after)).then(|| (currency, format!("{}{}", before.trim(), after.trim())))
 }
 
 /// Each number that a text can be, with the digits that a spreadsheet keeps.

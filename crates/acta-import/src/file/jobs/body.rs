@@ -115,7 +115,7 @@ fn ask_about_shared_keys(items: &[Row], columns: &Columns, options: &Options) ->
     }
     let (mut first_rows, mut shared) = (HashMap::new(), Vec::new());
     for row in items.iter().filter(|row| columns.keys.iter().any(|key| row.has_cell(*key))) {
-        let key: Vec<_> = columns.keys.iter().map(|key| row.cell(*key).trim()).collect();
+        let key: Vec<_> = columns.keys.iter().map(|key| row.trimmed(*key)).collect();
         let first: &Row = first_rows.entry(key).or_insert(row);
         shared.extend((!row.repeats(first)).then_some((first, row)));
     }
@@ -149,7 +149,7 @@ fn read_item(row: &Row, columns: &Columns, collector: &mut Collector<'_>) -> Res
     }
     let headings = columns.key_headings();
     for (index, heading) in columns.keys.iter().zip(&headings) {
-        let key = row.cell(*index).trim();
+        let key = row.trimmed(*index);
         let is_long_number =
             key.len() > KEPT_DIGITS && key.bytes().all(|byte| byte.is_ascii_digit()) && row.is_typed(*index);
         if (is_rounded(key) || is_long_number) && !collector.notation.is_as_written(heading) {

@@ -199,7 +199,7 @@ impl Columns {
         for (field, index) in &self.fields {
             let heading = &self.all[*index].heading;
             // Under the exact heading, a key or lane stays as typed, so that it matches earlier imports.
-            let value = if heading == field { row.cell(*index) } else { row.cell(*index).trim() };
+            let value = if heading == field { row.cell(*index) } else { row.trimmed(*index) };
             set_field(&mut item, field, value, self.family).map_err(|why| Fault {
                 message: format!(
                     "column {heading:?}: {why}; if the column is business data, add {}",
@@ -209,7 +209,7 @@ impl Columns {
             })?;
         }
         if self.keys.len() > 1 && item.key.is_some() {
-            item.key = Some(join_key(&self.keys.iter().map(|index| row.cell(*index).trim()).collect::<Vec<_>>()));
+            item.key = Some(join_key(&self.keys.iter().map(|index| row.trimmed(*index)).collect::<Vec<_>>()));
         }
         if item.payload.is_none() {
             item.payload = Some(self.payload(row, notation)?);

@@ -114,7 +114,7 @@ pub(super) fn data_columns(
             continue;
         }
         data.push(column);
-        let cells = items.iter().map(|row| row.cell(column).trim()).filter(|cell| !cell.is_empty());
+        let cells = items.iter().map(|row| row.trimmed(column)).filter(|cell| !cell.is_empty());
         if !layout.fields.contains_key(heading) && could_set(field, cells, family) {
             let text = format!("line {}, column {heading:?}: is it data, or {meaning}?", header.line);
             let shown = [header].into_iter().chain(items.iter().filter(|row| row.has_cell(column)).take(2));

@@ -46,7 +46,7 @@ impl<'t> Survey<'t> {
         let mut columns: Vec<_> = (0..header.end()).map(|_| Column::default()).collect();
         let mut words = HashMap::new();
         for (index, column) in columns.iter_mut().enumerate() {
-            let cells = wide.iter().map(|row| row.cell(index).trim()).filter(|cell| !cell.is_empty());
+            let cells = wide.iter().map(|row| row.trimmed(index)).filter(|cell| !cell.is_empty());
             let sample: Vec<_> = cells.clone().filter(|cell| !is_placeholder(cell)).take(SAMPLED).collect();
             let mostly = |fits: fn(&str) -> bool| {
                 !sample.is_empty() && 3 * sample.iter().filter(|cell| fits(cell)).count() >= 2 * sample.len()
@@ -63,7 +63,7 @@ impl<'t> Survey<'t> {
                 has_digits: mostly(is_code),
             };
             if column.has_values && !is_typed(index) {
-                for word in rows.iter().map(|row| row.cell(index).trim()).filter(|cell| is_text(cell)) {
+                for word in rows.iter().map(|row| row.trimmed(index)).filter(|cell| is_text(cell)) {
                     *words.entry((index, word)).or_default() += 1;
                 }
             }
@@ -163,11 +163,11 @@ impl<'t> Survey<'t> {
 
     /// Whether a column of values has a text in this row that it has in no other, or a column of codes has a text.
     fn has_stray_word(&self, row: &Row) -> bool {
-        let is_stray = |column: usize| self.words.get(&(column, row.cell(column).trim())) == Some(&1);
+        let is_stray = |column: usize| self.words.get(&(column, row.trimmed(column))) == Some(&1);
         let is_odd = |column: usize| {
             let Column { has_odd_words, has_values, .. } = self.columns[column];
             // One or two letters are a code too.
-            let cell = row.cell(column).trim();
+            let cell = row.trimmed(column);
             has_odd_words && !has_values && !is_code(cell) && !is_placeholder(cell) && cell.len() > 2
         };
         (0..self.columns.len()).any(|column| is_odd(column) || (!self.words.is_empty() && is_stray(column)))

@@ -101,7 +101,7 @@ impl<'t> Totals<'t> {
     }
 
     pub(super) fn judge(&self, row: &Row) -> Verdict {
-        let cells = || row.cells.iter().map(|cell| cell.trim()).take(self.columns.len()).enumerate();
+        let cells = || (0..row.cells.len().min(self.columns.len())).map(|index| (index, row.trimmed(index)));
         let filled = || cells().filter(|(_, cell)| !cell.is_empty());
         // An empty cell where every item so far has one, and most rows do.
         let is_gap = |index: &usize| {
@@ -115,7 +115,7 @@ impl<'t> Totals<'t> {
         let others = || filled().filter(|(index, _)| Some(*index) != label);
         let texts: Vec<_> = others().filter(|(_, cell)| amounts(cell) == [None; 2]).collect();
         let has_own_text =
-            texts.iter().any(|(index, cell)| self.previous.is_none_or(|above| above.cell(*index).trim() != *cell));
+            texts.iter().any(|(index, cell)| self.previous.is_none_or(|above| above.trimmed(*index) != *cell));
         let has_key =
             !self.key_columns.is_empty() && self.key_columns.iter().all(|key| others().any(|(index, _)| index == *key));
         let numbers = others().count() - texts.len();

@@ -32,13 +32,24 @@ pub(crate) struct Row {
     pub(crate) formatted_as_text: Vec<usize>,
 }
 
+/// Like `str::trim`, which decodes characters. Each cell is looked at dozens of times, and few have anything to trim.
+fn trimmed(cell: &str) -> &str {
+    let is_bare = |end: Option<&u8>| end.is_none_or(u8::is_ascii_graphic);
+    if is_bare(cell.as_bytes().first()) && is_bare(cell.as_bytes().last()) { cell } else { cell.trim() }
+}
+
 impl Row {
     pub(crate) fn cell(&self, index: usize) -> &str {
         self.cells.get(index).map_or("", String::as_str)
     }
 
+    /// A cell without the white space around it.
+    pub(crate) fn trimmed(&self, index: usize) -> &str {
+        trimmed(self.cell(index))
+    }
+
     pub(crate) fn has_cell(&self, index: usize) -> bool {
-        !self.cell(index).trim().is_empty()
+        !self.trimmed(index).is_empty()
     }
 
     pub(crate) fn is_typed(&self, index: usize) -> bool {
@@ -51,7 +62,7 @@ impl Row {
     }
 
     pub(crate) fn filled(&self) -> impl Iterator<Item = &str> {
-        self.cells.iter().map(|cell| cell.trim()).filter(|cell| !cell.is_empty())
+        self.cells.iter().map(|cell| trimmed(cell)).filter(|cell| !cell.is_empty())
     }
 
     /// How many of its cells are filled.
@@ -61,7 +72,7 @@ impl Row {
 
     /// The index after its last filled cell.
     pub(crate) fn end(&self) -> usize {
-        self.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1)
+        self.cells.iter().rposition(|cell| !trimmed(cell).is_empty()).map_or(0, |last| last + 1)
     }
 
     pub(crate) fn repeats(&self, other: &Self) -> bool {

@@ -224,8 +224,8 @@ fn print_added(printer: &Printer, added: &[Added], keys: &[Option<Label>], is_im
         } else {
             differing += usize::from(item.payload_differs);
         }
-        printer.result(item, item.id.as_str())?;
     }
+    printer.results(added, |item| item.id.as_str())?;
     let mut skips = BTreeMap::new();
     for (index, reason) in added.iter().enumerate().filter_map(|(index, item)| Some((index, item.skipped.as_ref()?))) {
         skips.entry(reason).or_insert_with(Vec::new).push(index);
