@@ -50,14 +50,20 @@ const KEYWORDS: [(&str, &str); 29] = [
 /// Variables that ask for a security check that is not implemented. Ignoring them would weaken the connection.
 const UNSUPPORTED: [&str; 4] = ["PGSSLCRL", "PGSSLCRLDIR", "PGREQUIREAUTH", "PGREQUIREPEER"];
 
-/// Options that Prisma and SQLAlchemy's asyncpg dialect put into a URL for their own tables, pools and caches.
-const OF_APPLICATIONS: [&str; 6] = [
+/// Options that Prisma, SQLAlchemy's asyncpg dialect, `pg` and Supabase put into a URL for their own use.
+const OF_APPLICATIONS: [&str; 12] = [
     "schema",
     "connection_limit",
     "pool_timeout",
+    "socket_timeout",
+    "max_connection_lifetime",
+    "max_idle_connection_lifetime",
+    "single_use_connections",
     "pgbouncer",
     "statement_cache_size",
     "prepared_statement_cache_size",
+    "uselibpqcompat",
+    "supa",
 ];
 
 /// Whether a URL with this scheme is PostgreSQL's. It may name a driver, as SQLAlchemy's `postgresql+psycopg` does.
@@ -80,7 +86,7 @@ impl Conninfo {
         let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
         let mut settings = Self { home: variable("HOME").map(PathBuf::from), ..Self::default() };
         match text.split_once("://") {
-            Some((scheme, rest)) if is_scheme(scheme) => settings.read_url(rest)?,
+            Some((scheme, rest)) if is_scheme(scheme) => settings.read_url(rest, scheme.contains('+'))?,
             Some((scheme, _)) if !scheme.contains('=') => {
                 return Err("it must start with postgres:// or postgresql://".into());
             }
@@ -134,13 +140,13 @@ impl Conninfo {
     }
 
     fn set(&mut self, keyword: &str, value: String) -> Parsed<()> {
-        if matches!((keyword, value.as_str()), ("ssl", "true") | ("requiressl", "1")) {
-            return self.set("sslmode", "require".into());
-        } else if keyword == "ssl" {
+        match (keyword, value.as_str()) {
+            ("ssl", "true" | "1") | ("requiressl", "1") => return self.set("sslmode", "require".into()),
+            ("ssl", "false" | "0") => return self.set("sslmode", "disable".into()),
             // That is asyncpg's name.
-            return self.set("sslmode", value);
-        } else if OF_APPLICATIONS.contains(&keyword) {
-            return Ok(());
+            ("ssl", _) => return self.set("sslmode", value),
+            _ if OF_APPLICATIONS.contains(&keyword) => return Ok(()),
+            _ => {}
         }
         let Some((known, _)) = KEYWORDS.iter().find(|(known, _)| *known == keyword) else {
             let is_name = keyword.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_-".contains(&byte));
@@ -155,17 +161,12 @@ impl Conninfo {
         Ok(())
     }
 
-    fn read_url(&mut self, text: &str) -> Parsed<()> {
+    /// Only SQLAlchemy's URLs name a driver.
+    fn read_url(&mut self, text: &str, has_driver: bool) -> Parsed<()> {
         let UrlParts { credentials, location, query } = UrlParts::split(text)?;
         let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
         let (servers, database) = location.split_once('/').unwrap_or((location, ""));
-        let (hosts, ports): (Vec<_>, Vec<_>) = servers
-            .split(',')
-            .map(|server| match server.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-                Some((ipv6, port)) => (ipv6, port.trim_start_matches(':')),
-                None => server.split_once(':').unwrap_or((server, "")),
-            })
-            .unzip();
+        let (hosts, ports): (Vec<_>, Vec<_>) = servers.split(',').map(host_and_port).unzip();
         if ports.iter().any(|port| !port.is_empty() && port.parse::<u16>().is_err()) {
             return Err("the port is not a number; expected postgres://USER:PASSWORD@HOST:PORT/DATABASE".into());
         }
@@ -175,11 +176,35 @@ impl Conninfo {
         {
             self.set_default(keyword, decoded(value)?);
         }
+        let mut servers = Vec::new();
         for option in query.split('&').filter(|option| !option.is_empty()) {
             let (keyword, value) = option.split_once('=').ok_or("an option has no value; expected name=value")?;
-            self.set(&decoded(keyword)?, decoded(value)?)?;
+            // libpq keeps a plus sign, but frameworks write one for a space. Their `options` cannot do without spaces.
+            let has_plus_for_space = has_driver || (keyword == "options" && !value.contains("%20"));
+            let value = if has_plus_for_space { decoded(&value.replace('+', " "))? } else { decoded(value)? };
+            match decoded(keyword)?.as_str() {
+                "host" => servers.push(value),
+                keyword => self.set(keyword, value)?,
+            }
         }
-        Ok(())
+        self.set_servers(&servers.join(","))
+    }
+
+    /// Takes the values of a URL's options `host`. SQLAlchemy repeats it for several hosts, each with its port.
+    fn set_servers(&mut self, list: &str) -> Parsed<()> {
+        if list.is_empty() {
+            return Ok(());
+        }
+        // An IPv6 address and the path of a socket may have colons of their own.
+        let split = |server| match host_and_port(server) {
+            (host, port) if port.is_empty() || (!host.starts_with('/') && port.parse::<u16>().is_ok()) => (host, port),
+            _ => (server, ""),
+        };
+        let (hosts, ports): (Vec<_>, Vec<_>) = list.split(',').map(split).unzip();
+        if ports.iter().any(|port| !port.is_empty()) {
+            self.set("port", ports.join(","))?;
+        }
+        self.set("host", hosts.join(","))
     }
 
     fn read_keywords(&mut self, mut text: &str) -> Parsed<()> {
@@ -220,6 +245,14 @@ impl Conninfo {
             }
         }
         Err(format!("no service file defines {heading}; set PGSERVICEFILE"))
+    }
+}
+
+/// The port may be empty.
+fn host_and_port(server: &str) -> (&str, &str) {
+    match server.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((ipv6, port)) => (ipv6, port.trim_start_matches(':')),
+        None => server.split_once(':').unwrap_or((server, "")),
     }
 }
 

@@ -54,7 +54,8 @@ impl Tls {
             // Stricter than libpq, which skips the host name here. `verify-ca` asks for that explicitly.
             (Some("require"), _) if named_roots.is_some() => (SslMode::Require, Verify::IssuerAndHost),
             (Some("require" | "verify-ca"), _) if roots.is_some() => (SslMode::Require, Verify::Issuer),
-            (Some("require"), _) => (SslMode::Require, Verify::Nothing),
+            // `pg` has the mode `no-verify`.
+            (Some("require" | "no-verify"), _) => (SslMode::Require, Verify::Nothing),
             (Some("verify-ca"), _) => return Err("sslmode=verify-ca needs sslrootcert=FILE".into()),
             _ => return Err("sslmode must be disable, allow, prefer, require, verify-ca or verify-full".into()),
         };

@@ -230,8 +230,25 @@ mod tests {
             ("postgresql+psycopg://u:p@h/d", "postgres://u:p@h/d"),
             ("postgresql+asyncpg://h/d?ssl=require&prepared_statement_cache_size=0", "postgres://h/d?sslmode=require"),
             ("postgresql://h/d?schema=public&connection_limit=1&pgbouncer=true", "postgres://h/d"),
+            (
+                "postgres://h/d?sslmode=disable&connection_limit=1&connect_timeout=0&max_idle_connection_lifetime=0\
+                 &pool_timeout=0&single_use_connections=true&socket_timeout=0",
+                "postgres://h/d?sslmode=disable",
+            ),
+            ("postgresql+psycopg://u@/d?host=a:5432&host=b:5433", "postgres://u@a:5432,b:5433/d"),
+            ("postgresql://u@/d?host=a%3A5432&host=[::1]:5433", "postgres://u@a:5432,[::1]:5433/d"),
+            ("postgresql://u@/d?host=a&host=b&port=7", "user=u dbname=d host=a,b port=7"),
+            ("postgresql://u@/d?host=::1", "user=u dbname=d host=::1"),
+            ("postgresql://u@/d?host=/cloudsql/shop:eu:db", "user=u dbname=d host=/cloudsql/shop:eu:db"),
+            ("postgresql://h/d?options=-c+timezone%3DEtc/GMT%2B1", "host=h dbname=d options='-c timezone=Etc/GMT+1'"),
+            ("postgresql://h/d?options=-c%20timezone=Etc/GMT+1", "host=h dbname=d options='-c timezone=Etc/GMT+1'"),
+            ("postgresql+psycopg://h/d?application_name=my+shop", "host=h dbname=d application_name='my shop'"),
+            ("postgresql://h/d?password=a+b", "host=h dbname=d password=a+b"),
+            ("postgres://h/d?sslmode=require&uselibpqcompat=true&supa=base-pooler.x", "postgres://h/d?sslmode=require"),
+            ("postgres://h/d?ssl=0", "postgres://h/d?sslmode=disable"),
+            ("postgres://h/d?sslmode=no-verify", "postgres://h/d?sslmode=require"),
         ] {
-            assert_eq!(parse(theirs), parse(ours));
+            assert_eq!(parse(theirs), parse(ours), "{theirs}");
         }
     }
 
