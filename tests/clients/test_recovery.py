@@ -61,7 +61,7 @@ def test_a_replacement_runs_a_killed_workers_job_at_no_cost(stage, language):
 
 @pytest.mark.parametrize(
     ("language", "sibling"),
-    [("python", "typescript"), ("typescript", "program"), ("program", "python"), ("rust", "rust")],
+    [("python", "typescript"), ("typescript", "program"), ("program", "rust"), ("rust", "python"), ("rust", "rust")],
 )
 def test_a_sibling_takes_the_job_of_a_dead_worker_but_not_of_a_frozen_one(stage, language, sibling):
     job = stage.queue.enqueue(name="wait", lease=LONG_LEASE)

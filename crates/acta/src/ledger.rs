@@ -49,8 +49,8 @@ enum Holders {
     Unknown,
     /// Their ids.
     Known,
-    /// Their ids, and which other processes on this machine use the same ledger: those that have this place.
-    At(Arc<str>),
+    /// Their ids, and their signs of life on this machine.
+    WithSigns,
 }
 
 struct Inner {
@@ -113,7 +113,7 @@ impl Ledger {
         let opened = address.opened(Arc::new(SystemClock)).await?;
         let store: Arc<dyn Store> = Arc::new(crate::observed::Observed::over(opened.store()));
         let inner = Inner { opened: Some(opened), ..Inner::new(store, Arc::new(SystemClock)) };
-        Ok(Self::of(inner).at(&address.place()).middleware(Encryption::from_environment()?))
+        Ok(Self::of(inner).with_signs().middleware(Encryption::from_environment()?))
     }
 
     /// Like [`Ledger::open`], and first upgrades a ledger of an earlier release, as `orchestrator migrate` does.
@@ -129,10 +129,8 @@ impl Ledger {
     /// Wraps any store, using the system clock. If `ACTA_ENCRYPTION_KEYS` is set, it has [`Encryption`].
     #[doc(hidden)]
     pub fn over(store: Arc<dyn Store>) -> Self {
-        // The store has no address, so take it that a program uses the same one whenever it starts in the same way.
-        let start = (std::env::current_dir().ok(), std::env::args_os().collect::<Vec<_>>());
         let encryption = Encryption::from_environment().unwrap_or_else(Encryption::refusing);
-        Self::by_clock(store, Arc::new(SystemClock)).at(&format!("{start:?}")).middleware(encryption)
+        Self::by_clock(store, Arc::new(SystemClock)).with_signs().middleware(encryption)
     }
 
     /// Wraps any store that uses this clock. It is for tests: a claim lasts exactly as long as its lease, even through
@@ -148,15 +146,15 @@ impl Ledger {
         Self { holders: Holders::Known, ..Self::of(Inner { seed: Some(seed), ..Inner::new(store, clock) }) }
     }
 
-    /// Says where the ledger is, so that the workers on one machine notice each other's deaths.
+    /// Lets the workers on one machine notice each other's deaths.
     #[doc(hidden)]
     #[must_use]
-    pub fn at(self, place: &str) -> Self {
-        Self { holders: Holders::At(crate::internal::sha256(place).into()), ..self }
+    pub fn with_signs(self) -> Self {
+        Self { holders: Holders::WithSigns, ..self }
     }
 
-    pub(crate) fn place(&self) -> Option<&str> {
-        if let Holders::At(place) = &self.holders { Some(place) } else { None }
+    pub(crate) fn has_signs(&self) -> bool {
+        matches!(self.holders, Holders::WithSigns)
     }
 
     pub(crate) fn knows_holders(&self) -> bool {

@@ -39,13 +39,14 @@ impl Drop for Sign {
 }
 
 impl Signs {
-    pub(crate) fn of(place: &str) -> Self {
+    /// `circle` is the ledger's id, which a worker with a token follows with a space and that token.
+    pub(crate) fn of(circle: &str) -> Self {
         // A folder may be shared with another machine, whose signs would all look dead.
         let machine = system::machine();
         let folders = if machine.is_some() { system::folders() } else { Vec::new() };
         Self {
             folders,
-            prefix: format!("{}-", &sha256(format!("{} {place}", machine.unwrap_or_default().trim()))[..16]),
+            prefix: format!("{}-", &sha256(format!("{} {circle}", machine.unwrap_or_default().trim()))[..16]),
         }
     }
 

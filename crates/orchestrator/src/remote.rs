@@ -64,9 +64,6 @@ impl ServerSettings {
             WARNED.call_once(|| tracing::warn!("the token goes to {} unencrypted; use https", self.url));
         }
         let pool = Mutex::new((authorization.clone(), http::client(&url, self.ca_file.as_deref())?));
-        // A token can report only its own workers.
-        let credentials = authorization.as_ref().and_then(|value| value.to_str().ok());
-        let place = format!("{} {}", self.url, credentials.unwrap_or_default());
         let connection = Connection {
             place: self.url.clone(),
             url,
@@ -76,7 +73,7 @@ impl ServerSettings {
             ledger_id: OnceLock::new(),
             has_answered: false.into(),
         };
-        Ok(remote::connect(Box::new(connection), clock, self.patience, worker).at(&place))
+        Ok(remote::connect(Box::new(connection), clock, self.patience, worker).with_signs())
     }
 
     /// Reads a route of the HTTP API.
@@ -141,6 +138,12 @@ struct Connection {
 impl Transport for Connection {
     fn place(&self) -> &str {
         &self.place
+    }
+
+    fn circle(&self) -> Option<String> {
+        let id = self.ledger_id.get()?.to_str().ok()?;
+        let token = self.authorization.as_ref().and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+        Some(token.map_or_else(|| id.into(), |token| format!("{id} {token}")))
     }
 
     async fn send(&self, message: Arc<[u8]>, patience: Duration) -> Result<Vec<u8>, Undelivered> {

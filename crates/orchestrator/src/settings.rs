@@ -233,7 +233,7 @@ impl Settings {
 
     /// Opens a ledger together with the log files that release 0.1.0 kept in its data folder.
     pub(crate) async fn open_with_logs(&self, address: &Address) -> acta_core::Result<Ledger> {
-        Ok(self.ledger(self.store_with_logs(address).await?).at(&address.place()))
+        Ok(self.ledger(self.store_with_logs(address).await?).with_signs())
     }
 
     async fn store_with_logs(&self, address: &Address) -> acta_core::Result<Arc<dyn Store>> {
@@ -252,7 +252,7 @@ impl Settings {
 
     /// Like [`Settings::open_or_make`], with metrics for every call.
     pub(crate) async fn open_observed(&self) -> Result<Ledger> {
-        Ok(self.ledger(Arc::new(Observed::over(self.store_with_logs(&self.address).await?))).at(&self.address.place()))
+        Ok(self.ledger(Arc::new(Observed::over(self.store_with_logs(&self.address).await?))).with_signs())
     }
 
     /// Creates a ledger that uses `clock`. Fails unless the address is a new SQLite ledger.
@@ -263,7 +263,7 @@ impl Settings {
             return Err(CliError::new(Exit::Usage, why).into());
         }
         let store = Observed::over(self.address.open(Arc::clone(&clock)).await?);
-        Ok(self.equipped(Ledger::by_clock(Arc::new(store), clock).at(&self.address.place())))
+        Ok(self.equipped(Ledger::by_clock(Arc::new(store), clock).with_signs()))
     }
 
     /// The default folder for job definitions.

@@ -49,7 +49,7 @@ pub struct PrivateLedger {
 impl PrivateLedger {
     pub async fn open(address: &Address, may_migrate: bool, outboxes: Vec<Outbox>) -> Result<Self> {
         let store = PrivateStore::open(address, may_migrate).await?;
-        let ledger = Ledger::by_clock(store.store(), Arc::new(SystemClock)).at(&address.place());
+        let ledger = Ledger::by_clock(store.store(), Arc::new(SystemClock)).with_signs();
         Ok(Self {
             outboxes: Outboxes::new(&ledger, &address.place(), outboxes),
             ledger,

@@ -1,13 +1,16 @@
 //! Shows that a worker lives, and reports the deaths of the other workers on its machine.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use acta_core::Result;
 use acta_core::model::HolderId;
 use acta_store::health::Health;
 use tokio::time::{Instant, sleep};
 
 use crate::Ledger;
+use crate::identity::ledger_id;
 use crate::signs::{ECHO, Sign, Signs};
 
 const MAX_PER_REPORT: usize = 1_000;
@@ -16,7 +19,8 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// A worker's own signs of life.
 #[derive(Debug, Default)]
 pub(crate) struct Life {
-    signs: Vec<Sign>,
+    /// They go up once the ledger has told its id.
+    signs: Arc<OnceLock<Vec<Sign>>>,
     /// Whether the ledger may still have jobs under this worker's id.
     pub(crate) holds_jobs: bool,
 }
@@ -25,7 +29,7 @@ impl Drop for Life {
     fn drop(&mut self) {
         if self.holds_jobs {
             // A handler may go on for as long as the process does. After that, the signs tell the next worker.
-            std::mem::forget(std::mem::take(&mut self.signs));
+            std::mem::forget(Arc::clone(&self.signs));
         }
     }
 }
@@ -33,17 +37,34 @@ impl Drop for Life {
 /// The other workers that use the ledger on this machine.
 pub(crate) struct Siblings {
     ledger: Ledger,
-    signs: Signs,
+    id: HolderId,
+    own: Weak<OnceLock<Vec<Sign>>>,
+    signs: Option<Signs>,
     /// When each death was first reported.
     reported: BTreeMap<HolderId, Instant>,
     health: Health,
 }
 
 impl Siblings {
-    pub(crate) fn join(ledger: &Ledger, id: HolderId) -> Option<(Life, Self)> {
-        let (signs, health) = (Signs::of(ledger.place()?), Health::new("reporting a dead worker"));
-        let life = Life { signs: signs.put_up(id), holds_jobs: false };
-        Some((life, Self { ledger: ledger.clone(), signs, reported: BTreeMap::new(), health }))
+    pub(crate) fn join(ledger: &Ledger, id: HolderId, life: &Life) -> Self {
+        let (own, health) = (Arc::downgrade(&life.signs), Health::new("looking for dead workers"));
+        Self { ledger: ledger.clone(), id, own, signs: None, reported: BTreeMap::new(), health }
+    }
+
+    /// Names the workers that can report each other's deaths, wherever they start and however they reach the ledger.
+    async fn circle(ledger: &Ledger) -> Result<Option<String>> {
+        let Some(remote) = ledger.perform().remote else { return ledger_id(ledger).await.map(Some) };
+        if remote.transport.circle().is_none() {
+            // Any answer has the ledger's id.
+            ledger.report_deaths(Vec::new()).await?;
+        }
+        Ok(remote.transport.circle())
+    }
+
+    async fn put_up_signs(&mut self) {
+        let Some(Some(circle)) = self.health.observe(Self::circle(&self.ledger).await) else { return };
+        let signs = self.signs.insert(Signs::of(&circle));
+        self.own.upgrade().inspect(|own| _ = own.get_or_init(|| signs.put_up(self.id)));
     }
 
     pub(crate) async fn watch(mut self) {
@@ -54,9 +75,13 @@ impl Siblings {
     }
 
     pub(crate) async fn look(&mut self) {
+        if self.signs.is_none() {
+            self.put_up_signs().await;
+        }
+        let Some(signs) = &self.signs else { return };
         let is_due = |id: &HolderId| self.reported.get(id).is_none_or(|at| at.elapsed() >= ECHO);
         let echoes = self.reported.keys().copied();
-        let due: BTreeSet<_> = self.signs.dead().chain(echoes).filter(is_due).take(MAX_PER_REPORT).collect();
+        let due: BTreeSet<_> = signs.dead().chain(echoes).filter(is_due).take(MAX_PER_REPORT).collect();
         if due.is_empty() {
             return;
         }
@@ -66,7 +91,7 @@ impl Siblings {
         for id in due {
             if self.reported.insert(id, Instant::now()).is_some() {
                 self.reported.remove(&id);
-                self.signs.take_down(id);
+                signs.take_down(id);
             }
         }
     }
@@ -74,6 +99,8 @@ impl Siblings {
 
 impl Drop for Siblings {
     fn drop(&mut self) {
-        self.reported.keys().for_each(|id| self.signs.take_down(*id));
+        if let Some(signs) = &self.signs {
+            self.reported.keys().for_each(|id| signs.take_down(*id));
+        }
     }
 }

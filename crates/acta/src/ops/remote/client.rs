@@ -28,6 +28,12 @@ pub trait Transport: Send + Sync {
     /// The server's address, for errors.
     fn place(&self) -> &str;
 
+    /// Names the workers that can report each other's deaths, once the server has answered. That is the ledger's id, and
+    /// after a space the token, because a token can report only its own workers.
+    fn circle(&self) -> Option<String> {
+        None
+    }
+
     /// Sends a message once and returns the response, which must begin within `timeout`.
     async fn send(&self, message: Arc<[u8]>, timeout: Duration) -> Result<Vec<u8>, Undelivered>;
 }
@@ -45,7 +51,7 @@ pub enum Undelivered {
 
 /// The store of a ledger behind a server.
 pub(crate) struct Remote {
-    transport: Box<dyn Transport>,
+    pub(crate) transport: Box<dyn Transport>,
     patience: Duration,
     /// How many heartbeats, and how many other calls, have timed out since their last quick response.
     silences: [AtomicU32; 2],

@@ -286,7 +286,11 @@ impl WorkerLoop {
 
     /// A predecessor's jobs come back before the first claim, so that a worker which runs until idle finds them.
     async fn join_siblings(&mut self) -> Life {
-        let Some((life, mut siblings)) = Siblings::join(&self.ledger, self.id) else { return Life::default() };
+        let life = Life::default();
+        if !self.ledger.has_signs() {
+            return life;
+        }
+        let mut siblings = Siblings::join(&self.ledger, self.id, &life);
         // The watch repeats a report that has taken too long.
         let _ = timeout(FIRST_LOOK, siblings.look()).await;
         self.background.spawn(siblings.watch());
