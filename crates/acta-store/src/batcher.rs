@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 const MAX_REQUESTS: usize = 1_000;
 /// A batch takes no more requests once it has this size.
-const MAX_BYTES: usize = 4 << 20;
+pub(crate) const MAX_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
 struct Pending<T, R> {

@@ -56,6 +56,13 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
         ledger.store().record_page(query).await?.into_iter().map(Self::decode).collect()
     }
 
+    /// Whether there are more than `count`. It reads at most one.
+    pub(crate) async fn exceed(&self, ledger: &Ledger, count: usize) -> Result<bool> {
+        let mut query = RecordQuery::new(self.0, 1);
+        query.skip = count;
+        Ok(!ledger.store().record_page(query).await?.is_empty())
+    }
+
     /// Every record whose key starts with `prefix`, in key order.
     pub async fn all(&self, ledger: &Ledger, prefix: &str) -> Result<Vec<Stored<T>>> {
         let (mut all, mut query) = (Vec::new(), RecordQuery::new(self.0, PAGE));

@@ -79,7 +79,7 @@ pub async fn copy_with_progress(
             for id in from.logged_jobs(queue.namespace.clone()).await? {
                 // An interrupted copy may already have copied the log.
                 let copied = to.read_log(id.clone(), 0).await?.len() as u64;
-                to.append_log(id.clone(), from.read_log(id, copied).await?).await?;
+                to.append_log(id.clone(), from.read_log(id, copied).await?, None).await?;
             }
             copy_attachments(from, to, &queue.namespace).await?;
         }

@@ -101,6 +101,8 @@ pub struct RecordQuery {
     pub after: Option<String>,
     /// Start from the highest key.
     pub descending: bool,
+    /// How many records to pass over before the page.
+    pub skip: usize,
     /// The maximum number of records.
     pub limit: usize,
 }
@@ -108,7 +110,7 @@ pub struct RecordQuery {
 impl RecordQuery {
     /// The first `limit` records of a kind.
     pub fn new(kind: RecordKind, limit: usize) -> Self {
-        Self { kind, prefix: String::new(), after: None, descending: false, limit }
+        Self { kind, prefix: String::new(), after: None, descending: false, skip: 0, limit }
     }
 
     /// The range of keys that the page may contain. Keys contain neither NUL nor `char::MAX`.
@@ -128,8 +130,7 @@ impl RecordQuery {
         if self.descending {
             records.reverse();
         }
-        records.truncate(self.limit);
-        records
+        records.into_iter().skip(self.skip).take(self.limit).collect()
     }
 }
 

@@ -67,7 +67,7 @@ impl RequestKey {
     }
 
     /// What the first timed key holds.
-    pub(crate) fn content_digest(&self) -> i64 {
+    pub fn content_digest(&self) -> i64 {
         digest(&self.record.value)
     }
 

@@ -6,7 +6,7 @@ use crate::model::{FailureKind, Span};
 use crate::value::{Error, JobId, Json, Label, Name, Namespace, Result, State, Timestamp};
 
 /// Proof of a claim: its fence, the robot's name, or both.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claimant {
     /// The fence that the claim handed out.
     pub fence: Option<u64>,

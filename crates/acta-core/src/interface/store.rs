@@ -71,7 +71,9 @@ forwardable!(
         async fn report(&self, report: Report, ran: Option<Period>) -> Result<Reported>;
 
         /// Appends to a job's log, up to 16 MiB. The log is pruned with the job.
-        async fn append_log(&self, id: JobId, text: String) -> Result<()>;
+        ///
+        /// A `writer` is refused unless it passes [`Found::check_latest_claim`].
+        async fn append_log(&self, id: JobId, text: String, writer: Option<(Namespace, Claimant)>) -> Result<()>;
 
         /// Waits until a job in the namespace may have become claimable.
         ///
@@ -79,6 +81,11 @@ forwardable!(
         /// Tokens are unordered and specific to one store. The call may return spuriously, does not report jobs that become
         /// due with time, and may return late if the store cannot detect changes, so callers must also poll.
         async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64>;
+
+        /// Like [`Store::changed`], for the state, attempts and progress of the jobs in these rows. Call it again each second.
+        ///
+        /// It misses some changes, so callers must also poll. It returns `None` at once if it would miss all.
+        async fn followed(&self, namespace: Namespace, rows: Vec<u64>, seen: Option<u64>) -> Result<Option<u64>>;
 
         // Operating.
 

@@ -1,8 +1,8 @@
 //! Fencing: the ownership check before every write that ends or extends a claim.
 
-use crate::interface::Claimant;
+use crate::interface::{Claimant, Found};
 use crate::model::JobState;
-use crate::value::{Error, JobId, Label, Result, State};
+use crate::value::{Error, JobId, Label, Namespace, Result, State};
 
 /// A claimant's relation to a job.
 pub(super) enum Ownership {
@@ -10,6 +10,20 @@ pub(super) enum Ownership {
     Holds,
     /// The claimant held the job under the current fence, and has settled it.
     HasSettled,
+}
+
+impl Found {
+    /// Refuses a job of another queue, and any claim but the job's latest. That claim may have ended.
+    pub fn check_latest_claim(&self, queue: &Namespace, claimant: &Claimant) -> Result<()> {
+        let (id, job) = (&self.job.identity.id, &self.job.standing);
+        if *queue != self.namespace {
+            return Err(Error::not_found("job", id.as_str()));
+        }
+        if claimant.fence == Some(job.fence) && (claimant.robot.is_none() || claimant.robot == job.claimed_by) {
+            return Ok(());
+        }
+        Err(Refusal::LeaseLost.error(id, job.state, job.fence, job.claimed_by.as_ref(), claimant))
+    }
 }
 
 /// Why a claimant may not act on a job.

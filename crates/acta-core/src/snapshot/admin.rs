@@ -102,11 +102,6 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         self.keeper.save_common(&common)
     }
 
-    pub(super) fn append_log(&mut self, id: &JobId, text: &str) -> Result<()> {
-        self.job(id)?;
-        self.keeper.append_log(id, text)
-    }
-
     pub(super) fn read_log(&mut self, id: &JobId, offset: u64) -> Result<String> {
         self.job(id)?;
         Ok(log::tail(self.keeper.log(id)?, offset))

@@ -191,8 +191,13 @@ impl<S: Shared> Store for S {
         change(self, move |store| store.delete_queue(&namespace, force)).await
     }
 
-    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
-        self.run(Access::Change, move |store| store.append_log(&id, &text)).await
+    async fn append_log(&self, id: JobId, text: String, writer: Option<(Namespace, Claimant)>) -> Result<()> {
+        let append = move |store: &mut SnapshotStore<S::Keeper>| {
+            let found = store.job(&id)?;
+            writer.map_or(Ok(()), |(queue, claimant)| found.check_latest_claim(&queue, &claimant))?;
+            store.keeper.append_log(&id, &text)
+        };
+        self.run(Access::Change, append).await
     }
 
     async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
@@ -324,6 +329,10 @@ impl<S: Shared> Store for S {
     }
 
     async fn find_steps(&self, _: JobId, _: StepQuery) -> Result<Option<Vec<FoundStep>>> {
+        Ok(None)
+    }
+
+    async fn followed(&self, _: Namespace, _: Vec<u64>, _: Option<u64>) -> Result<Option<u64>> {
         Ok(None)
     }
 

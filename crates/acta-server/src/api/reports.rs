@@ -44,6 +44,7 @@ pub(super) fn routes() -> Vec<Route> {
         .body::<WaitRequest>()
         .returns::<WaitAnswer>(),
         route("POST /jobs/{id}/logs appendLog", ROBOT, log, "Append to a job's log")
+            .header("Acta-Queue", QUEUE)
             .body::<TextReport>()
             .no_content("Recorded."),
         route(
@@ -170,11 +171,11 @@ async fn wait(
 async fn log(
     State(app): AppState,
     caller: Caller,
-    Job(found): Job,
+    JobInQueue(queue, id): JobInQueue,
     Body(body): Body<TextReport>,
 ) -> Result<StatusCode, Problem> {
     let claimant = claimant(&caller.robot(body.robot)?, body.fence);
-    app.ledger.queue_at(&found.namespace).claims().append_log(found.id(), &claimant, body.text).await?;
+    app.ledger.queue_at(&queue).claims().append_log(&id, &claimant, body.text).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

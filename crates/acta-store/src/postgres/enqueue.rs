@@ -27,7 +27,18 @@ pub(super) struct NewJobs {
 
 impl NewJobs {
     pub(super) fn of(batch: &JobBatch, stems: Vec<String>, now: Option<i64>) -> Result<Self> {
-        Ok(Self { queue: batch.namespace.to_string(), jobs: encode(&batch.jobs)?, stems, now })
+        Self::new(&batch.namespace, &batch.jobs, stems, now)
+    }
+
+    pub(super) fn new(
+        queue: &Namespace,
+        jobs: impl IntoIterator<Item = impl Borrow<JobSpec>>,
+        stems: Vec<String>,
+        now: Option<i64>,
+    ) -> Result<Self> {
+        let mut encoded = Composites::default();
+        jobs.into_iter().try_for_each(|job| push(&mut encoded, job.borrow()))?;
+        Ok(Self { queue: queue.to_string(), jobs: encoded, stems, now })
     }
 
     /// The first four parameters, followed by `rest`.
@@ -36,12 +47,6 @@ impl NewJobs {
             params![self.queue => TEXT, self.jobs => UNKNOWN, self.stems => TEXT_ARRAY, self.now => INT8];
         [first, rest].concat()
     }
-}
-
-fn encode(specs: impl IntoIterator<Item = impl Borrow<JobSpec>>) -> Result<Composites> {
-    let mut jobs = Composites::default();
-    specs.into_iter().try_for_each(|job| push(&mut jobs, job.borrow()))?;
-    Ok(jobs)
 }
 
 /// Appends a job as an `acta.new_job`.
@@ -75,7 +80,7 @@ pub(super) fn enqueued(rows: &[Row]) -> Result<Vec<Enqueued>> {
 }
 
 /// Decodes an array of `acta.added` that may be the answers to a repeat.
-fn delivered(rows: &[Row]) -> Result<Vec<Delivered>> {
+pub(super) fn delivered(rows: &[Row]) -> Result<Vec<Delivered>> {
     let decode = |mut added: Fields<'_>| {
         let (id, created) = (JobId::trusted(added.read::<&str>()?), added.read()?);
         Ok(match added.read()? {
@@ -87,7 +92,7 @@ fn delivered(rows: &[Row]) -> Result<Vec<Delivered>> {
 }
 
 /// The further arguments of `acta._add_keyed`.
-struct Keyed {
+pub(super) struct Keyed {
     delivery_keys: Vec<String>,
     record_key: String,
     content: String,
@@ -96,7 +101,7 @@ struct Keyed {
 }
 
 impl Keyed {
-    fn of(key: &RequestKey, jobs: usize) -> Self {
+    pub(super) fn of(key: &RequestKey, jobs: usize) -> Self {
         let record = key.record();
         Self {
             delivery_keys: key.delivery_keys().take(jobs).map(|key| key.to_string()).collect(),
@@ -109,10 +114,10 @@ impl Keyed {
 }
 
 /// A call that adds a batch, with or without an idempotency key.
-struct Add(NewJobs, Option<Keyed>);
+pub(super) struct Add(pub(super) NewJobs, pub(super) Option<Keyed>);
 
 impl Add {
-    fn statement(&self) -> (&'static str, Vec<Param<'_>>) {
+    pub(super) fn statement(&self) -> (&'static str, Vec<Param<'_>>) {
         let Some(Keyed { delivery_keys, record_key, content, until, timed_stem }) = &self.1 else {
             return (statement!("enqueue"), self.0.params(&[(&false, Type::BOOL)]));
         };
@@ -133,6 +138,9 @@ impl PostgresStore {
     }
 
     pub(super) async fn enqueue_request(&self, batch: JobBatch, key: &RequestKey) -> Result<Vec<Delivered>> {
+        if let Some(answer) = self.add_with_others(&batch, key).await? {
+            return Ok(vec![answer]);
+        }
         let is_created = |answer: &Delivered| matches!(answer, Delivered::Now { created: true, .. });
         self.add_with(batch, Some(key), delivered, is_created).await
     }
@@ -154,10 +162,9 @@ impl PostgresStore {
         is_created: fn(&T) -> bool,
     ) -> Result<Vec<T>> {
         let mut randoms = self.randoms().await;
+        let (count, stems) = (jobs.len(), self.stems(&mut randoms, &namespace, jobs.len()));
         // To save memory, a large batch is freed as it is encoded, and its encoding is freed before reading answers.
-        let (count, jobs) = (jobs.len(), encode(shrinking(jobs))?);
-        let stems = self.stems(&mut randoms, &namespace, count);
-        let jobs = NewJobs { queue: namespace.to_string(), jobs, stems, now: self.given_now() };
+        let jobs = NewJobs::new(&namespace, shrinking(jobs), stems, self.given_now())?;
         let add = Add(jobs, request.map(|key| Keyed::of(key, count)));
         let rows = match only_if {
             Some(swap) => Box::pin(self.add_and_swap(&namespace, add, *swap)).await?,

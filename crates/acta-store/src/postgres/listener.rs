@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use acta_core::Random as _;
@@ -36,6 +37,7 @@ pub(super) async fn run(notifier: Weak<Notifier>, place: String) {
         let end = match timeout(OPEN_TIMEOUT, Listener::open(&notifier)).await.unwrap_or(Err(End::Lost)) {
             Ok(mut listener) => {
                 health.succeeded();
+                listener.begin();
                 while timeout(PROBE_INTERVAL, listener.forward_until(None)).await.is_err()
                     && listener.probe().await.is_ok()
                 {}
@@ -44,7 +46,7 @@ pub(super) async fn run(notifier: Weak<Notifier>, place: String) {
             Err(end) => end,
         };
         // Notifications may have been missed.
-        let Some(()) = notifier.upgrade().map(|notifier| notifier.changes.note_all()) else { return };
+        let Some(()) = notifier.upgrade().map(|notifier| notifier.wake_all()) else { return };
         match end {
             End::Pooler => {
                 if !std::mem::replace(&mut is_pooler_reported, true) {
@@ -75,6 +77,8 @@ struct Listener {
     notifications: mpsc::UnboundedReceiver<Notification>,
     /// How many of the next notifications this process has sent.
     own: usize,
+    /// Whether it counts among those that the notifier relies on, unlike one that only probes.
+    has_begun: bool,
 }
 
 impl Listener {
@@ -91,7 +95,8 @@ impl Listener {
                 }
             }
         });
-        let mut listener = Self { notifier: notifier.clone(), client, transport, notifications, own: 0 };
+        let mut listener =
+            Self { notifier: notifier.clone(), client, transport, notifications, own: 0, has_begun: false };
         if listener.shares_session(&db).await.ok_or(End::Lost)? {
             return Err(End::Pooler);
         }
@@ -102,6 +107,11 @@ impl Listener {
         // Wake all workers, in case of changes made before LISTEN took effect.
         notifier.upgrade().ok_or(End::Lost)?.changes.note_all();
         Ok(listener)
+    }
+
+    fn begin(&mut self) {
+        self.has_begun = true;
+        self.notifier.upgrade().inspect(|notifier| _ = notifier.listening.fetch_add(1, Ordering::SeqCst));
     }
 
     /// Detects a pooler without leaving a LISTEN on its session: the server process changes, or serves two clients.
@@ -142,7 +152,8 @@ impl Listener {
                 Ok(_) if is_own => {}
                 Ok(namespace) => notifier.changes.note(&namespace),
                 Err(_) if probe == Some(payload) => return Some(()),
-                Err(_) if payload.starts_with('?') => {}
+                Err(_) if payload.starts_with('?') && is_own => {}
+                Err(_) if payload.starts_with('?') => notifier.followed.hear(payload),
                 Err(_) => notifier.changes.note_all(),
             }
         }
@@ -156,5 +167,8 @@ async fn backend(client: &Client) -> Option<i32> {
 impl Drop for Listener {
     fn drop(&mut self) {
         self.transport.abort();
+        if let Some(notifier) = self.notifier.upgrade().filter(|_| self.has_begun) {
+            notifier.listening.fetch_sub(1, Ordering::SeqCst);
+        }
     }
 }

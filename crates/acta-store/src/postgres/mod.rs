@@ -18,6 +18,7 @@ mod driver;
 mod enqueue;
 mod errors;
 mod examine;
+mod following;
 mod life;
 mod limits;
 mod links;
@@ -35,6 +36,7 @@ mod query;
 mod random;
 mod records;
 mod report;
+mod requests;
 mod rows;
 mod session;
 mod settle;
@@ -104,6 +106,7 @@ pub struct PostgresStore {
     /// Generates ids when no random source is injected. It is locked only briefly.
     rng: std::sync::Mutex<Seeded>,
     reports: Arc<Batcher<Namespace, report::TimedReport, acta_core::interface::Reported>>,
+    requests: Arc<requests::Requests>,
     outlooks: Arc<Batcher<(), outlook::Claims, Vec<Outlook>>>,
     lookups: Arc<lookups::Lookups>,
     shared_records: Arc<records::Shared>,
@@ -123,6 +126,7 @@ impl PostgresStore {
             randoms: options.random.map(|random| Mutex::new(RandomBuffer::new(random))),
             rng: std::sync::Mutex::new(system_random()?),
             reports: Arc::default(),
+            requests: Arc::default(),
             outlooks: Arc::default(),
             lookups: Arc::default(),
             shared_records: Arc::default(),

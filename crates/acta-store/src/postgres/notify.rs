@@ -20,6 +20,7 @@ use tokio_postgres::Row;
 
 use super::connection::capacity::Call;
 use super::connection::{Connections, Statement};
+use super::following::Followed;
 use super::listener;
 use super::session::{params, statement};
 
@@ -31,17 +32,20 @@ const CALLS_BEFORE_PROBE: usize = 50;
 #[derive(Debug)]
 pub(super) struct Notifier {
     pub(super) changes: Arc<Changes>,
+    pub(super) followed: Followed,
     pub(super) db: Arc<Connections>,
     pub(super) own_channel: String,
-    /// The queues for the next NOTIFY.
-    pending: Mutex<BTreeSet<Namespace>>,
+    /// The payloads of the next NOTIFY.
+    pending: Mutex<BTreeSet<String>>,
     is_sending: AtomicBool,
     /// Dropping this sender stops the listener.
     listener: Mutex<Option<oneshot::Sender<()>>>,
+    /// How many listeners get notifications. One that was stopped may end after the next has begun.
+    pub(super) listening: AtomicUsize,
     calls: AtomicUsize,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // No code panics while holding these locks.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -50,11 +54,13 @@ impl Notifier {
     pub(super) fn new(db: Arc<Connections>) -> Self {
         Self {
             changes: Arc::default(),
+            followed: Followed::default(),
             db,
             own_channel: format!("acta_{:x}", RandomState::new().hash_one(std::process::id())),
             pending: Mutex::default(),
             is_sending: AtomicBool::new(false),
             listener: Mutex::default(),
+            listening: AtomicUsize::new(0),
             calls: AtomicUsize::new(0),
         }
     }
@@ -74,7 +80,17 @@ impl Notifier {
     /// Wakes the workers of all processes.
     pub(super) fn notify(self: &Arc<Self>, namespace: &Namespace) {
         self.wake_local(namespace);
-        lock(&self.pending).insert(namespace.clone());
+        self.send_soon(namespace.to_string());
+    }
+
+    /// Wakes all who wait in this process, because notifications may have been missed.
+    pub(super) fn wake_all(&self) {
+        self.changes.note_all();
+        self.followed.changes.note_all();
+    }
+
+    pub(super) fn send_soon(self: &Arc<Self>, payload: String) {
+        lock(&self.pending).insert(payload);
         if !self.is_sending.swap(true, Ordering::SeqCst) {
             tokio::spawn(Arc::clone(self).send_pending(Duration::ZERO));
         }
@@ -141,7 +157,7 @@ impl Notifier {
                 continue;
             }
             // Ignore errors: workers also poll, and the listener logs a lost connection.
-            let _ = self.send(pending.iter().map(ToString::to_string).collect()).await;
+            let _ = self.send(pending.into_iter().collect()).await;
             sleep(PAUSE).await;
         }
     }
@@ -157,11 +173,15 @@ impl Notifier {
 
     /// Stops the listener until the next wait for a change, unless one is in progress.
     pub(super) fn stop_listening(&self) {
-        lock(&self.listener).take_if(|_| !self.changes.is_awaited());
+        lock(&self.listener).take_if(|_| !self.changes.is_awaited() && !self.followed.changes.is_awaited());
+    }
+
+    pub(super) fn is_listening(&self) -> bool {
+        self.listening.load(Ordering::SeqCst) > 0
     }
 
     /// Starts the listener, unless it is already running.
-    fn listen(self: &Arc<Self>) {
+    pub(super) fn listen(self: &Arc<Self>) {
         let mut listener = lock(&self.listener);
         if listener.as_ref().is_none_or(oneshot::Sender::is_closed) {
             let (sender, ended) = oneshot::channel();

@@ -30,7 +30,8 @@ pub(super) async fn list(db: &Connections, kind: &str, key: Option<&str>, now: O
 async fn page(db: &Connections, query: &RecordQuery, now: Option<i64>) -> Result<Vec<Record>> {
     let sql = if query.descending { statement!("last_records") } else { statement!("first_records") };
     let (kind, keys, limit) = (query.kind.name(), query.keys(), super::rows::most(query.limit));
-    let params = params![kind => TEXT, now => INT8, keys.start => TEXT, keys.end => TEXT, limit => INT8];
+    let skip = super::rows::most(query.skip);
+    let params = params![kind => TEXT, now => INT8, keys.start => TEXT, keys.end => TEXT, limit => INT8, skip => INT8];
     db.all_as(Call::Urgent, None, sql, params).await?.iter().map(decode).collect()
 }
 

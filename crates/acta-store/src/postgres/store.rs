@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use acta_core::interface::parts::{PartReceiver, PartSender};
 use acta_core::interface::{
-    Amendments, Beat, Claim, ClaimOptions, Common, Contact, Delivered, Enqueued, FailurePage, FileWrite, Finding,
-    Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery,
-    Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
-    SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, Swap, TransactionStatus, Wave,
+    Amendments, Beat, Claim, ClaimOptions, ClaimOutcome, Claimant, Common, Contact, Delivered, Enqueued, FailurePage,
+    FileWrite, Finding, Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, JobUpdate, LaneFilter, Life, LifeParts,
+    Link, LinkPage, LinkQuery, Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report,
+    Reported, RequestKey, SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, Swap, TransactionStatus, Wave,
 };
 use acta_core::model::{ChildCounts, Diagnosis, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Trend};
 use acta_core::{
@@ -29,6 +29,7 @@ impl Store for PostgresStore {
             return self.refuse(&wave.namespace, error).await;
         }
         let (answers, rows) = self.settle_wave(&wave, &[]).await?;
+        self.notifier.tell_followers(&wave.namespace, wave.settlements.iter().map(|settlement| &settlement.id));
         // Settling may advance a lane or requeue a job, and this call claims neither.
         if answers.iter().any(Result::is_ok) && self.must_wake_after(&rows)? {
             self.notifier.notify(&wave.namespace);
@@ -44,7 +45,11 @@ impl Store for PostgresStore {
     }
 
     async fn report(&self, report: Report, ran: Option<Period>) -> Result<Reported> {
-        self.report_on(report, ran).await
+        let is_step = matches!(report.news, JobUpdate::Step { .. });
+        let changed = (!is_step).then(|| (report.namespace.clone(), report.id.clone()));
+        let reported = self.report_on(report, ran).await?;
+        changed.inspect(|(queue, id)| self.notifier.tell_followers(queue, [id].into_iter()));
+        Ok(reported)
     }
 
     async fn hold(&self, hold: Hold) -> Result<()> {
@@ -60,6 +65,10 @@ impl Store for PostgresStore {
 
     async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64> {
         Ok(self.notifier.changed(&namespace, seen).await)
+    }
+
+    async fn followed(&self, namespace: Namespace, rows: Vec<u64>, seen: Option<u64>) -> Result<Option<u64>> {
+        Ok(self.notifier.follow(&namespace, rows, seen).await)
     }
 
     async fn transactions(&self, ids: Vec<i64>) -> Result<Vec<TransactionStatus>> {
@@ -160,8 +169,8 @@ impl Store for PostgresStore {
         self.write(move |session| admin::delete_queue(session, (&attempts, clock.as_deref()), &namespace, force)).await
     }
 
-    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
-        self.write(move |session| logs::append(session, &id, &text)).await
+    async fn append_log(&self, id: JobId, text: String, writer: Option<(Namespace, Claimant)>) -> Result<()> {
+        logs::append(&self.db, &id, &text, writer).await
     }
 
     async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
@@ -259,6 +268,7 @@ impl Store for PostgresStore {
 
     async fn amend(&self, amendments: Amendments) -> Result<Vec<Result<Operated>>> {
         let answers = self.amend_jobs(&amendments).await?;
+        self.notifier.tell_followers(&amendments.namespace, amendments.jobs.iter().map(|(id, _)| id));
         self.log_files.erase(&amendments, &answers).await;
         Ok(answers)
     }
@@ -301,7 +311,12 @@ impl Store for PostgresStore {
     }
 
     async fn exchange(&self, wave: Option<Wave>, claim: Claim, options: ClaimOptions) -> Result<claim::Exchanged> {
-        self.exchange_jobs(wave.as_ref(), claim, &options).await
+        let queue = claim.namespace.clone();
+        let (answers, answer) = self.exchange_jobs(wave.as_ref(), claim, &options).await?;
+        let settled = wave.iter().flat_map(|wave| &wave.settlements).map(|settlement| &settlement.id);
+        let claimed = if let ClaimOutcome::Claimed(jobs) = &answer.outcome { &jobs[..] } else { &[] };
+        self.notifier.tell_followers(&queue, settled.chain(claimed.iter().map(|job| &job.identity.id)));
+        Ok((answers, answer))
     }
 
     async fn recover(&self, namespace: Namespace, contact: Contact) -> Result<usize> {

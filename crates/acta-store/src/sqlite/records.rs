@@ -21,8 +21,9 @@ pub(super) fn list(db: &Db, kind: &str, key: Option<&str>, now: Timestamp) -> Re
 
 pub(super) fn page(db: &Db, query: &RecordQuery, now: Timestamp) -> Result<Vec<Record>> {
     let statement = if query.descending { statement!("last_records") } else { statement!("first_records") };
-    let (keys, limit) = (query.keys(), i64::try_from(query.limit).unwrap_or(i64::MAX));
-    select(db, statement, (query.kind.name(), now.as_millis(), keys.start, keys.end, limit))
+    let (keys, [limit, skip]) =
+        (query.keys(), [query.limit, query.skip].map(|count| i64::try_from(count).unwrap_or(i64::MAX)));
+    select(db, statement, (query.kind.name(), now.as_millis(), keys.start, keys.end, limit, skip))
 }
 
 pub(super) fn put(db: &Db, record: &Record) -> Result<()> {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use acta_core::interface::parts::{PartReceiver, PartSender};
 use acta_core::interface::{
-    Amendments, Beat, Claim, ClaimOptions, Common, Contact, Delivered, Enqueued, FailurePage, FileWrite, Finding,
-    Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery,
-    Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
+    Amendments, Beat, Claim, ClaimOptions, Claimant, Common, Contact, Delivered, Enqueued, FailurePage, FileWrite,
+    Finding, Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life, LifeParts, Link, LinkPage,
+    LinkQuery, Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
     SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, TransactionStatus, Wave, derived,
 };
 use acta_core::model::{ChildCounts, Diagnosis, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Trend};
@@ -170,8 +170,15 @@ impl Store for SqliteStore {
         self.write(move |session| admin::delete_queue(session, &namespace, force)).await
     }
 
-    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
-        self.writer.run(move |session| logs::append(session, &id, &text)).await
+    async fn append_log(&self, id: JobId, text: String, writer: Option<(Namespace, Claimant)>) -> Result<()> {
+        self.writer
+            .run(move |session| {
+                if let Some((queue, claimant)) = &writer {
+                    list::Indexes(session).job(&id, true)?.check_latest_claim(queue, claimant)?;
+                }
+                logs::append(session, &id, &text)
+            })
+            .await
     }
 
     async fn read_log(&self, id: JobId, offset: u64) -> Result<String> {
@@ -338,6 +345,10 @@ impl Store for SqliteStore {
 
     async fn lives(&self, ids: Vec<JobId>, parts: LifeParts) -> Result<Vec<Option<Life>>> {
         derived::each(ids, |id| self.reader.run(move |session| life::life(session, &id, parts))).await
+    }
+
+    async fn followed(&self, _: Namespace, _: Vec<u64>, _: Option<u64>) -> Result<Option<u64>> {
+        Ok(None)
     }
 
     async fn transactions(&self, _: Vec<i64>) -> Result<Vec<TransactionStatus>> {

@@ -32,6 +32,7 @@ mod sql_settle;
 mod sql_steps;
 mod sql_style;
 mod sqlite;
+mod together;
 mod transfer;
 mod waiting;
 mod wal;

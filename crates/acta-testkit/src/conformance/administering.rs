@@ -1,8 +1,8 @@
 //! Queue policies, deletion, logs, records and search.
 
 use acta_core::interface::{
-    Contact, Delivered, Failure, Heartbeats, JobBatch, JobFilter, JobQuery, Outcome, Record, RecordKind, RequestKey,
-    Swap,
+    Claimant, Contact, Delivered, Failure, Heartbeats, JobBatch, JobFilter, JobQuery, Outcome, Record, RecordKind,
+    RecordQuery, RequestKey, Swap,
 };
 use acta_core::model::{FailureKind, Presence};
 use acta_core::{Backoff, Name, QueueConfig, State, StoreExt as _, Timestamp};
@@ -49,23 +49,56 @@ pub async fn a_deleted_queue_starts_empty_and_others_stay(fixture: Fixture) {
     assert_eq!(fixture.state(&other).await, State::Ready);
 }
 
+/// A claim may append to its job's log until the next claim, even after it has ended.
+pub async fn only_the_latest_claim_appends_to_a_log(fixture: Fixture) {
+    let id = fixture.add_one("q", new_job()).await;
+    fixture.add_one("other", new_job()).await;
+    let append = async |queue, fence, robot: &str| {
+        let claimant = Claimant { fence: Some(fence), robot: Some(label(robot)) };
+        fixture.store.append_log(id.clone(), robot.into(), Some((namespace(queue), claimant))).await
+    };
+    let first = fixture.claim_one("q", "a").await;
+    fixture.settle("q", &first, Outcome::Release).await.unwrap();
+    assert_eq!(append("q", 1, "a").await, Ok(()));
+    fixture.claim_one("q", "b").await;
+    for (fence, robot) in [(1, "a"), (2, "a"), (3, "b")] {
+        assert!(append("q", fence, robot).await.unwrap_err().is_lease_lost(), "{fence} {robot}");
+    }
+    assert!(append("other", 2, "b").await.unwrap_err().is_not_found());
+    assert_eq!(append("q", 2, "b").await, Ok(()));
+    assert_eq!(fixture.store.read_log(id, 0).await.unwrap(), "ab");
+}
+
+/// A page of records can pass over the first ones, in either direction.
+pub async fn a_page_of_records_can_skip_some(fixture: Fixture) {
+    for key in ["a", "b", "c"] {
+        fixture.store.swap_record(None, Record::new(RecordKind::Mapping.name(), key, &1).unwrap()).await.unwrap();
+    }
+    for (skip, descending, keys) in [(1, false, "bc"), (2, true, "a"), (3, false, "")] {
+        let mut query = RecordQuery::new(RecordKind::Mapping, 2);
+        (query.skip, query.descending) = (skip, descending);
+        let page = fixture.store.record_page(query).await.unwrap();
+        assert_eq!(page.iter().map(|record| record.key.as_str()).collect::<String>(), keys);
+    }
+}
+
 /// A log is read from any offset, is cut with a mark, and is pruned with its job.
 pub async fn a_log_is_bounded_and_pruned_with_its_job(fixture: Fixture) {
     let id = fixture.add_one("q", new_job()).await;
     for text in ["één", "", "\0two"] {
-        fixture.store.append_log(id.clone(), text.into()).await.unwrap();
+        fixture.store.append_log(id.clone(), text.into(), None).await.unwrap();
     }
     for (offset, text) in [(0, "één\u{fffd}two"), (1, "én\u{fffd}two"), (9, "wo"), (u64::MAX, "")] {
         assert_eq!(fixture.store.read_log(id.clone(), offset).await.unwrap(), text);
     }
-    fixture.store.append_log(id.clone(), "x".repeat(16 << 20)).await.unwrap();
-    fixture.store.append_log(id.clone(), "more".into()).await.unwrap();
+    fixture.store.append_log(id.clone(), "x".repeat(16 << 20), None).await.unwrap();
+    fixture.store.append_log(id.clone(), "more".into(), None).await.unwrap();
     assert!(fixture.store.read_log(id.clone(), 16 << 20).await.unwrap().ends_with("is not kept]\n"));
     assert_eq!(fixture.store.logged_jobs(namespace("q")).await, Ok(vec![id.clone()]));
     fixture.done("q", &fixture.claim_one("q", "r").await).await;
     fixture.pass(31 * 86_400);
     fixture.store.prune(namespace("q"), 9).await.unwrap();
-    assert!(fixture.store.append_log(id, "late".into()).await.unwrap_err().is_not_found());
+    assert!(fixture.store.append_log(id, "late".into(), None).await.unwrap_err().is_not_found());
 }
 
 /// A record changes only from the expected value, and an expired one is absent.

@@ -17,7 +17,7 @@ pub async fn an_erased_job_leaves_only_its_key(fixture: Fixture) {
     let id = fixture.add_one("q", with_key("k")).await;
     let job = fixture.claim_one("q", "r").await;
     fixture.report("q", &job, JobUpdate::Step { name: "s".into(), value: json("1") }).await.unwrap();
-    fixture.store.append_log(id.clone(), "line".into()).await.unwrap();
+    fixture.store.append_log(id.clone(), "line".into(), None).await.unwrap();
     assert!(refusal(&fixture, &id).await.contains("cancel it first"));
     assert_eq!(fixture.store.read_log(id.clone(), 0).await.unwrap(), "line");
     fixture.done("q", &job).await;

@@ -47,6 +47,8 @@ macro_rules! conformance {
                 a_log_is_bounded_and_pruned_with_its_job,
                 records_are_compared_and_swapped,
                 an_add_can_depend_on_a_record,
+                a_page_of_records_can_skip_some,
+                only_the_latest_claim_appends_to_a_log,
                 concurrent_registrations_get_their_own_answers,
                 every_combination_of_filters_pages_through_its_matches,
             ],

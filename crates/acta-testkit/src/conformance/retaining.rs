@@ -37,7 +37,7 @@ pub async fn a_longer_retention_applies_to_finished_jobs(fixture: Fixture) {
     for name in [None, Some(&Name::trusted("report"))] {
         retain(&fixture, name, 5).await;
         let id = finish(&fixture, name).await;
-        fixture.store.append_log(id.clone(), "kept".into()).await.unwrap();
+        fixture.store.append_log(id.clone(), "kept".into(), None).await.unwrap();
         retain(&fixture, name, 100).await;
         assert_eq!(pruned_after(&fixture, 99).await, 0);
         assert_eq!(fixture.store.read_log(id, 0).await.unwrap(), "kept");

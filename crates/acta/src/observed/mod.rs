@@ -252,6 +252,7 @@ macro_rules! observe {
     }};
     ($this:ident.lives($id:ident, $parts:ident)) => { call(if $parts.has_history() { "history" } else { "steps" }, None, $this.store.lives($id, $parts)).await };
     ($this:ident.changed($queue:ident, $seen:ident)) => { $this.store.changed($queue, $seen).await };
+    ($this:ident.followed($queue:ident, $rows:ident, $seen:ident)) => { $this.store.followed($queue, $rows, $seen).await };
     ($this:ident.$method:ident($($argument:ident),*)) => {{
         let queue = None::<&Namespace>$(.or_else(|| queue_in(&$argument)))*.cloned();
         call(verb(stringify!($method)), queue.as_ref(), $this.store.$method($($argument),*)).await

@@ -47,7 +47,8 @@ impl Ledger {
                 }
                 (record.value, Some(record.version))
             } else {
-                if self.stored_schedules().await?.len() >= MAX_STORED {
+                // The records include the schedules that are not stored.
+                if SCHEDULES.exceed(self, MAX_STORED - 1).await? && self.stored_schedules().await?.len() >= MAX_STORED {
                     return Err(Error::conflict(format!(
                         "the ledger has {MAX_STORED} stored schedules; remove some first"
                     )));

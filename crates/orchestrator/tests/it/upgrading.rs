@@ -337,7 +337,7 @@ fn a_server_that_waits_to_migrate_can_be_stopped_and_a_current_ledger_needs_no_l
 fn an_unreadable_log_file_hides_only_itself_but_prevents_a_copy() {
     let fixture = Fixture::on("sqlite");
     let id = fixture.put("q", "1");
-    block_on(fixture.store().append_log(id.clone(), "stored\n".into())).unwrap();
+    block_on(fixture.store().append_log(id.clone(), "stored\n".into(), None)).unwrap();
     std::fs::create_dir(fixture.path().join("root/logs")).unwrap();
     let file = fixture.path().join(format!("root/logs/{id}.log"));
     std::os::unix::fs::symlink(&file, &file).unwrap();
@@ -442,7 +442,7 @@ fn log_files_of_the_first_release_are_served_and_copied() {
         std::fs::write(fixture.path().join(format!("root/logs/{old}.log")), b"old \xff\n").unwrap();
         fixture.write(&format!("root/logs/{both}.log"), "first\n");
         fixture.write("root/logs/pruned.log", "of no job\n");
-        block_on(fixture.store().append_log(both.clone(), "second\n".into())).unwrap();
+        block_on(fixture.store().append_log(both.clone(), "second\n".into(), None)).unwrap();
         let logs = [(&old, "old \u{fffd}\n"), (&both, "first\nsecond\n")];
         let served = Served::start(&fixture, &[]);
         let get = |path: String| served.ok(&format!("GET /jobs/{path}"), "")["text"].take();

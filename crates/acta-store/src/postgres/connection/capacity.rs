@@ -37,6 +37,8 @@ pub(crate) enum Call {
     Delivery,
     /// An add for several callers. It waits only for ordinary contention, because most of them do not need the lock.
     SharedAdd,
+    /// An add for requests that this process has joined. Each can go alone at little cost, so it hardly waits.
+    JoinedAdd,
     Other,
 }
 
@@ -101,6 +103,7 @@ impl Capacity {
             Call::Exchange => Duration::from_secs(1),
             Call::Delivery => Duration::from_secs(2),
             Call::SharedAdd => BRIEF_WAIT,
+            Call::JoinedAdd => Duration::from_millis(25),
             Call::Urgent | Call::Heartbeat | Call::Result | Call::Other => LOCK_WAIT,
         };
         let deadline = Instant::now() + limit;

@@ -35,6 +35,7 @@ pub(super) static RELEASE: Release = Release {
         query!("postgres/functions/common"),
         query!("postgres/functions/records"),
         query!("postgres/functions/attachments"),
+        query!("postgres/functions/logs"),
         query!("postgres/functions/watermarks"),
         query!("postgres/functions/lanes"),
         query!("postgres/functions/steps"),

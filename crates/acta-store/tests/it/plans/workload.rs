@@ -357,7 +357,7 @@ impl Stage {
             let claimant = Claimant::fence(held.standing.fence);
             store.report(Report { namespace: queue(), id: id(), claimant, news }, None).await.unwrap();
         }
-        store.append_log(id(), "text".into()).await.unwrap();
+        store.append_log(id(), "text".into(), Some((queue(), Claimant::fence(held.standing.fence)))).await.unwrap();
         store.read_log(id(), 0).await.unwrap();
         for action in [Action::Cancel { force: true }, Action::Restart, Action::Pause, Action::Resume] {
             let operation = Operation { namespace: queue(), ids: vec![id()], action, actor: None, reason: None };

@@ -18,7 +18,6 @@ use acta_core::interface::{
     SettleAnswer, Settlement, Spawn, Spawned, Wave, cut_short,
 };
 use acta_core::model::{EndReason, HolderId, Period, Presence};
-use acta_core::rules::Refusal;
 use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span, StoreExt as _};
 use acta_store::health::Recurring;
 use tokio::time::Instant;
@@ -310,16 +309,17 @@ impl CallerOps<'_> {
         robot: Option<Label>,
         queue: Option<Namespace>,
     ) -> Result<()> {
-        let found = self.ledger.jobs().outline(&id).await?;
-        self.rights.require(Right::Consume, Scope::Queue(&found.namespace))?;
-        if queue.is_some_and(|queue| queue != found.namespace) {
-            return Err(Error::not_found("job", id.as_str()));
+        let queue = match queue {
+            Some(queue) => queue,
+            None => self.ledger.jobs().outline(&id).await?.into_stored().namespace,
+        };
+        self.rights.require(Right::Consume, Scope::Queue(&queue))?;
+        let claimant = self.claimant(&id, Claimant { fence, robot }).await?;
+        match self.ledger.store().append_log(id.clone(), text.clone(), Some((queue, claimant.clone()))).await {
+            Err(error) if error.is_lease_lost() && timed_out_holder(&self.ledger, &id, &claimant).await?.is_some() => {
+                self.ledger.jobs().append_log(&id, text).await
+            }
+            appended => appended,
         }
-        let (job, claimant) = (&found.job.standing, self.claimant(&id, Claimant { fence, robot }).await?);
-        let is_latest = fence == Some(job.fence) && (claimant.robot.is_none() || claimant.robot == job.claimed_by);
-        if !is_latest && timed_out_holder(&self.ledger, &id, &claimant).await?.is_none() {
-            return Err(Refusal::LeaseLost.error(&id, job.state, job.fence, job.claimed_by.as_ref(), &claimant));
-        }
-        self.ledger.jobs().append_log(&id, text).await
     }
 }

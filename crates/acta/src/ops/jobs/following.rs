@@ -1,7 +1,8 @@
 //! Following a job until it has finished.
 //!
-//! A settle sends no notification and can happen in any process, so one task per queue polls all followed jobs
-//! together. Only a settle through this process's [`Claims`](crate::ops::Claims) wakes the followers directly.
+//! One task for each queue reads all its followed jobs together. It does so when the store tells of a change, and also
+//! polls, because a job can change in any process. A settle through this process's [`Claims`](crate::ops::Claims) wakes
+//! the followers directly.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -10,7 +11,8 @@ use std::time::Duration;
 use acta_core::interface::{JobQuery, Settlement};
 use acta_core::{Job, JobId, Namespace, Result};
 use acta_store::health::Health;
-use tokio::sync::oneshot;
+use futures_util::FutureExt as _;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep};
 
 use crate::Ledger;
@@ -24,6 +26,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 const REST_FACTOR: u32 = 4;
 /// The pause is at least the shortest wait so far divided by this, so following a job for days costs little.
 const AGE_DIVISOR: u32 = 5_000;
+/// If the store tells of changes, the pause is this many times the shortest wait so far. The first reads find those that
+/// were made before the other processes knew of the follower.
+const AGE_FACTOR: u32 = 3;
 
 /// The changes of one job. See [`Jobs::follow`].
 #[derive(Debug)]
@@ -92,9 +97,16 @@ pub(crate) struct Follower {
     waker: oneshot::Sender<()>,
 }
 
+/// The followers of one queue.
+#[derive(Default)]
+struct Audience {
+    followers: Mutex<Vec<Follower>>,
+    joined: Notify,
+}
+
 /// The followers of each queue. The queue's task owns them, so they wake if its runtime ends.
 #[derive(Default)]
-pub(crate) struct Followers(Mutex<HashMap<Namespace, Weak<Mutex<Vec<Follower>>>>>);
+pub(crate) struct Followers(Mutex<HashMap<Namespace, Weak<Audience>>>);
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -110,48 +122,67 @@ impl Followers {
         version: String,
     ) -> oneshot::Receiver<()> {
         let ((waker, woken), mut queues) = (oneshot::channel(), lock(&self.0));
-        let followers = queues.get(&queue).and_then(Weak::upgrade).unwrap_or_else(|| {
-            queues.retain(|_, followers| followers.strong_count() > 0);
-            let followers = Arc::default();
-            queues.insert(queue.clone(), Arc::downgrade(&followers));
-            tokio::spawn(watch(ledger.clone(), queue, Arc::clone(&followers)));
-            followers
+        let audience = queues.get(&queue).and_then(Weak::upgrade).unwrap_or_else(|| {
+            queues.retain(|_, audience| audience.strong_count() > 0);
+            let audience = Arc::default();
+            queues.insert(queue.clone(), Arc::downgrade(&audience));
+            tokio::spawn(watch(ledger.clone(), queue, Arc::clone(&audience)));
+            audience
         });
-        lock(&followers).push(Follower { row, id, version, since: Instant::now(), waker });
+        lock(&audience.followers).push(Follower { row, id, version, since: Instant::now(), waker });
+        audience.joined.notify_one();
         woken
     }
 
     /// Takes the followers of jobs that are about to be settled. They wake when the result is dropped.
     pub(crate) fn take(&self, queue: &Namespace, settlements: &[Settlement]) -> Vec<Follower> {
-        let Some(followers) = lock(&self.0).get(queue).and_then(Weak::upgrade) else { return Vec::new() };
+        let Some(audience) = lock(&self.0).get(queue).and_then(Weak::upgrade) else { return Vec::new() };
         let ids: HashSet<_> = settlements.iter().map(|settlement| &settlement.id).collect();
-        lock(&followers).extract_if(.., |follower| ids.contains(&follower.id)).collect()
+        lock(&audience.followers).extract_if(.., |follower| ids.contains(&follower.id)).collect()
     }
 }
 
 /// Wakes the followers whose jobs have changed, until none is left.
-async fn watch(ledger: Ledger, queue: Namespace, followers: Arc<Mutex<Vec<Follower>>>) {
-    let least = if ledger.is_remote() { LONG_PAUSE } else { MIN_PAUSE };
+async fn watch(ledger: Ledger, queue: Namespace, audience: Arc<Audience>) {
+    let (store, least) = (ledger.store(), if ledger.is_remote() { LONG_PAUSE } else { MIN_PAUSE });
     let mut health = Health::new(format!("following jobs of {queue:#}"));
+    sleep(least).await;
     loop {
-        sleep(least).await;
-        let (began, rows) = (Instant::now(), lock(&followers).iter().map(|follower| follower.row).collect());
+        // This read serves those who have joined so far.
+        audience.joined.notified().now_or_never();
+        let began = Instant::now();
+        let rows: Vec<_> = lock(&audience.followers).iter().map(|follower| follower.row).collect();
+        if rows.is_empty() {
+            return;
+        }
+        // Before the read, so that no change falls between the two.
+        let seen = store.followed(queue.clone(), rows.clone(), None).await.unwrap_or_default();
         let versions = health.observe(versions(&ledger, &queue, rows).await);
         if versions.is_none() {
             // All followers wake after this pause, and each gets the error from its own read.
             sleep(LONG_PAUSE).await;
         }
-        let (versions, mut pause) = (versions.unwrap_or_default(), MAX_PAUSE);
-        {
-            let mut followers = lock(&followers);
-            followers.retain(|follower| {
-                let is_same = follower.since > began || versions.get(&follower.row) == Some(&follower.version);
-                is_same && !follower.waker.is_closed()
-            });
-            let Some(latest) = followers.last() else { return };
-            pause = pause.min((latest.since.elapsed() / AGE_DIVISOR).max(began.elapsed() * REST_FACTOR));
+        let Some(age) = audience.wake_changed(began, &versions.unwrap_or_default()) else { return };
+        let rest = (began.elapsed() * REST_FACTOR).clamp(least, MAX_PAUSE);
+        let pause = MAX_PAUSE.min(if seen.is_some() { age * AGE_FACTOR } else { age / AGE_DIVISOR });
+        sleep(rest).await;
+        tokio::select! {
+            _ = store.followed(queue.clone(), Vec::new(), seen), if seen.is_some() => {}
+            () = audience.joined.notified() => {}
+            () = sleep(pause.saturating_sub(rest)) => {}
         }
-        sleep(pause.saturating_sub(least)).await;
+    }
+}
+
+impl Audience {
+    /// Takes the `versions` of a read. Returns how long the latest of the remaining followers has waited.
+    fn wake_changed(&self, read_at: Instant, versions: &HashMap<u64, String>) -> Option<Duration> {
+        let mut followers = lock(&self.followers);
+        followers.retain(|follower| {
+            let is_same = follower.since > read_at || versions.get(&follower.row) == Some(&follower.version);
+            is_same && !follower.waker.is_closed()
+        });
+        followers.last().map(|latest| latest.since.elapsed())
     }
 }
 

@@ -185,6 +185,6 @@ impl Jobs {
 
     /// Appends to a job's log, which is cut at 16 MiB.
     pub async fn append_log(&self, id: &JobId, text: String) -> Result<()> {
-        self.ledger.store().append_log(id.clone(), text).await
+        self.ledger.store().append_log(id.clone(), text, None).await
     }
 }

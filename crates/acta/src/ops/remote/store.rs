@@ -153,8 +153,9 @@ impl Remote {
         }
     }
 
-    async fn append_log(&self, id: JobId, text: String) -> Result<()> {
-        self.call(Call::AppendLog { id, text, fence: None, robot: None, queue: None }).await
+    async fn append_log(&self, id: JobId, text: String, writer: Option<(Namespace, Claimant)>) -> Result<()> {
+        let (queue, Claimant { fence, robot }) = writer.map_or_default(|(queue, claimant)| (Some(queue), claimant));
+        self.call(Call::AppendLog { id, text, fence, robot, queue }).await
     }
 
     /// A server tells only whether a limit is reached.
@@ -206,6 +207,10 @@ macro_rules! derive_or_route {
         Ok(Vec::new())
     }};
     ($this:ident.find_steps $arguments:tt) => {{
+        let _ = $arguments;
+        Ok(None)
+    }};
+    ($this:ident.followed $arguments:tt) => {{
         let _ = $arguments;
         Ok(None)
     }};

@@ -17,7 +17,6 @@ DECLARE
         SELECT FROM records r WHERE r.kind = 'request' AND r.key = request.key AND r.expires_at + 0 > began);
     content bigint := 0;
     added added[];
-    stored integer;
 BEGIN
     -- With a list of keys or the expiry in the lookup, a plan made for an empty table would read all the queue's keys.
     SELECT k.key, k.digest INTO earlier FROM (VALUES (delivery_keys[1]), (timed_stem || '0')) d (key), LATERAL (
@@ -48,18 +47,57 @@ BEGIN
     IF space.ns IS NULL THEN
         space := _namespace(queue);
     END IF;
-    INSERT INTO keys AS k (ns, key, id, digest, state, expires_at)
-    SELECT space.ns, d.key, d.id, content, {SUCCEEDED}, least({MAX_TIME}, began + greatest(
-        coalesce(_span_of(space.policy ->> 'keyRetention'), {REQUEST_RETENTION}), {MIN_REQUEST_RETENTION}))
-    FROM unnest(delivery_keys, added) d (key) ORDER BY d.key COLLATE "C"
+    PERFORM _keep_request_keys(space, delivery_keys, added, array_fill(content, ARRAY[cardinality(jobs)]), began);
+    RETURN added;
+END $$;
+
+-- Adds one job for each of several requests, as acta._add_keyed would under their timed keys. If one of them may be a
+-- repeat or be refused on its own, it adds nothing and returns no answers.
+CREATE OR REPLACE FUNCTION acta._add_requests(queue text, jobs acta.new_job[], stems text[], now_ms bigint,
+                                              record_keys text[], timed_keys text[], untimed_keys text[],
+                                              contents bigint[]) RETURNS acta.added[]
+LANGUAGE plpgsql {INDEX_PLANS} AS $$
+DECLARE
+    space constant namespaces := _open(queue, required => false);
+    added added[];
+BEGIN
+    -- A batch is accepted whole if there is room for one job.
+    IF space.ns IS NULL OR space.policy ? 'maxBacklog' THEN
+        RETURN '{}';
+    END IF;
+    IF NOT (SELECT bool_and(pg_try_advisory_xact_lock({RECORD_LOCK}, hashtext(k))) AND count(DISTINCT k) = count(*)
+            FROM unnest(record_keys) k) THEN
+        RETURN '{}';
+    END IF;
+    IF EXISTS (SELECT FROM unnest(record_keys) d, LATERAL (
+                   SELECT FROM records r WHERE r.kind = 'request' AND r.key = d LIMIT 1) r)
+       OR EXISTS (SELECT FROM unnest(timed_keys || untimed_keys) d, LATERAL (
+                      SELECT FROM keys o WHERE o.ns = space.ns AND o.key = d LIMIT 1) k) THEN
+        RETURN '{}';
+    END IF;
+    added := _add(queue, true, jobs, stems, now_ms);
+    PERFORM _keep_request_keys(space, timed_keys, added, contents, _now(now_ms));
+    RETURN added;
+END $$;
+
+-- Stores the delivery key of each job that a request has added.
+CREATE OR REPLACE FUNCTION acta._keep_request_keys(space acta.namespaces, delivery_keys text[], added acta.added[],
+                                                   contents bigint[], now_ms bigint) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    stored integer;
+BEGIN
+    INSERT INTO acta.keys AS k (ns, key, id, digest, state, expires_at)
+    SELECT space.ns, d.key, d.id, d.content, {SUCCEEDED}, least({MAX_TIME}, now_ms + greatest(
+        coalesce(acta._span_of(space.policy ->> 'keyRetention'), {REQUEST_RETENTION}), {MIN_REQUEST_RETENTION}))
+    FROM unnest(delivery_keys, contents, added) d (key, content) ORDER BY d.key COLLATE "C"
     ON CONFLICT (ns, key) DO UPDATE SET id = excluded.id, digest = excluded.digest, expires_at = excluded.expires_at
-    WHERE k.expires_at <= began;
+    WHERE k.expires_at <= now_ms;
     GET DIAGNOSTICS stored = ROW_COUNT;
-    IF stored < cardinality(jobs) THEN
+    IF stored < cardinality(added) THEN
         -- An earlier release, which does not keep the record locked, has just added the request. The caller retries.
         RAISE lock_not_available USING MESSAGE = 'another process is adding the same request';
     END IF;
-    RETURN added;
 END $$;
 
 -- Saves the record of a request, unless it is a repeat. Refuses a key that a different request has used.

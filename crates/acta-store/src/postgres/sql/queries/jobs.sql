@@ -19,6 +19,9 @@ SELECT array_send(acta._add($1, true, $2, $3, $4, $5))
 -- name: enqueue_request
 SELECT array_send(acta._add_keyed($1, $2, $3, $4, $5, ROW($6, $7, $8)::acta.request_record, $9))
 
+-- name: enqueue_requests
+SELECT array_send(acta._add_requests($1, $2, $3, $4, $5, $6, $7, $8))
+
 -- name: enqueue_many
 SELECT id, created, state, payload_differs FROM acta.enqueue_many($1, $2::text::json)
 

@@ -5,11 +5,11 @@ SELECT kind, key, value, expires_at FROM acta.records WHERE kind = $1 AND expire
 
 -- name: first_records
 SELECT kind, key, value, expires_at FROM acta.records
-WHERE kind = $1 AND expires_at > acta._now($2) AND key >= $3 AND key < $4 ORDER BY key LIMIT $5
+WHERE kind = $1 AND expires_at > acta._now($2) AND key >= $3 AND key < $4 ORDER BY key LIMIT $5 OFFSET $6
 
 -- name: last_records
 SELECT kind, key, value, expires_at FROM acta.records
-WHERE kind = $1 AND expires_at > acta._now($2) AND key >= $3 AND key < $4 ORDER BY key DESC LIMIT $5
+WHERE kind = $1 AND expires_at > acta._now($2) AND key >= $3 AND key < $4 ORDER BY key DESC LIMIT $5 OFFSET $6
 
 -- name: find_record
 SELECT kind, key, value, expires_at FROM acta.records WHERE kind = $1 AND expires_at > acta._now($2) AND key = $3

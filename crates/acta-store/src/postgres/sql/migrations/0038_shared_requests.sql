@@ -1,0 +1,1 @@
+-- Only functions change: concurrent requests add their jobs together, and a log line takes one statement.
