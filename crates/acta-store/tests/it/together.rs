@@ -116,7 +116,7 @@ async fn another_process_tells_of_the_jobs_that_are_followed_and_of_no_others() 
         let ClaimOutcome::Claimed(jobs) = claimed else { panic!("{claimed:?}") };
         ids.insert((jobs[0].row, jobs[0].identity.id.clone()));
     }
-    let ((_, other), (row, followed)) = (ids.pop_first().unwrap(), ids.pop_first().unwrap());
+    let ((_, other), (row, wanted)) = (ids.pop_first().unwrap(), ids.pop_first().unwrap());
     // A worker's process listens once it has waited for jobs.
     let seen = worker.changed(queue.clone(), None).await.unwrap();
     let seen = worker.changed(queue.clone(), Some(seen)).await.unwrap();
@@ -135,7 +135,7 @@ async fn another_process_tells_of_the_jobs_that_are_followed_and_of_no_others() 
         worker.settle(Wave { namespace: queue.clone(), settlements: vec![settlement] }).await.unwrap();
     };
     settle(other).await;
-    settle(followed).await;
+    settle(wanted).await;
     let told = timeout(Duration::from_secs(40), follower.followed(queue.clone(), Vec::new(), Some(token))).await;
     assert_eq!(told, Ok(Ok(Some(token + 1))));
 }

@@ -40,6 +40,7 @@ pub(crate) struct Siblings {
     id: HolderId,
     own: Weak<OnceLock<Vec<Sign>>>,
     signs: Option<Signs>,
+    has_asked: bool,
     /// When each death was first reported.
     reported: BTreeMap<HolderId, Instant>,
     health: Health,
@@ -48,21 +49,23 @@ pub(crate) struct Siblings {
 impl Siblings {
     pub(crate) fn join(ledger: &Ledger, id: HolderId, life: &Life) -> Self {
         let (own, health) = (Arc::downgrade(&life.signs), Health::new("looking for dead workers"));
-        Self { ledger: ledger.clone(), id, own, signs: None, reported: BTreeMap::new(), health }
+        Self { ledger: ledger.clone(), id, own, signs: None, has_asked: false, reported: BTreeMap::new(), health }
     }
 
     /// Names the workers that can report each other's deaths, wherever they start and however they reach the ledger.
-    async fn circle(ledger: &Ledger) -> Result<Option<String>> {
-        let Some(remote) = ledger.perform().remote else { return ledger_id(ledger).await.map(Some) };
-        if remote.transport.circle().is_none() {
-            // Any answer has the ledger's id.
-            ledger.report_deaths(Vec::new()).await?;
+    async fn circle(&mut self) -> Result<Option<String>> {
+        let Some(remote) = self.ledger.perform().remote else { return ledger_id(&self.ledger).await.map(Some) };
+        if remote.transport.circle().is_none() && !self.has_asked {
+            // Any answer has the ledger's id, if the server knows one.
+            self.ledger.report_deaths(Vec::new()).await?;
+            self.has_asked = true;
         }
         Ok(remote.transport.circle())
     }
 
     async fn put_up_signs(&mut self) {
-        let Some(Some(circle)) = self.health.observe(Self::circle(&self.ledger).await) else { return };
+        let circle = self.circle().await;
+        let Some(Some(circle)) = self.health.observe(circle) else { return };
         let signs = self.signs.insert(Signs::of(&circle));
         self.own.upgrade().inspect(|own| _ = own.get_or_init(|| signs.put_up(self.id)));
     }

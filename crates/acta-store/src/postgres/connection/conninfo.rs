@@ -179,9 +179,12 @@ impl Conninfo {
         let mut servers = Vec::new();
         for option in query.split('&').filter(|option| !option.is_empty()) {
             let (keyword, value) = option.split_once('=').ok_or("an option has no value; expected name=value")?;
-            // libpq keeps a plus sign, but frameworks write one for a space. Their `options` cannot do without spaces.
-            let has_plus_for_space = has_driver || (keyword == "options" && !value.contains("%20"));
-            let value = if has_plus_for_space { decoded(&value.replace('+', " "))? } else { decoded(value)? };
+            // libpq keeps a plus sign, but frameworks write one for a space. Next to a switch, it can be nothing else.
+            let value = match keyword {
+                _ if has_driver => decoded(&value.replace('+', " "))?,
+                "options" => decoded(&value.replace("+-", " -").replace("-c+", "-c "))?,
+                _ => decoded(value)?,
+            };
             match decoded(keyword)?.as_str() {
                 "host" => servers.push(value),
                 keyword => self.set(keyword, value)?,

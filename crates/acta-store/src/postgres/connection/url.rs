@@ -242,6 +242,8 @@ mod tests {
             ("postgresql://u@/d?host=/cloudsql/shop:eu:db", "user=u dbname=d host=/cloudsql/shop:eu:db"),
             ("postgresql://h/d?options=-c+timezone%3DEtc/GMT%2B1", "host=h dbname=d options='-c timezone=Etc/GMT+1'"),
             ("postgresql://h/d?options=-c%20timezone=Etc/GMT+1", "host=h dbname=d options='-c timezone=Etc/GMT+1'"),
+            ("postgresql://h/d?options=-ctimezone=Etc/GMT+1", "host=h dbname=d options=-ctimezone=Etc/GMT+1"),
+            ("postgresql://h/d?options=--cluster%3Da+-c+b%3D1", "host=h dbname=d options='--cluster=a -c b=1'"),
             ("postgresql+psycopg://h/d?application_name=my+shop", "host=h dbname=d application_name='my shop'"),
             ("postgresql://h/d?password=a+b", "host=h dbname=d password=a+b"),
             ("postgres://h/d?sslmode=require&uselibpqcompat=true&supa=base-pooler.x", "postgres://h/d?sslmode=require"),
