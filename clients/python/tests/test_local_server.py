@@ -1,6 +1,7 @@
 """A client without a token finds the secret of its user's own server, and sends it to nobody else."""
 
 import asyncio
+import io
 import os
 import socket
 import subprocess
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import httpx
 import pytest
+from test_secrets import report
 
 import acta
 from acta._runtime import signs
@@ -186,6 +188,20 @@ def test_no_traceback_has_the_secret(closed):
         acta.Client(closed.url).job("missing")
     report = traceback.TracebackException(refusal.type, refusal.value, refusal.tb.tb_next, capture_locals=True)
     assert secret not in "".join(report.format())
+
+
+def test_an_error_inside_an_upload_does_not_show_the_secret(closed):
+    class Failing(io.BytesIO):
+        reads = 0
+
+        def read(self, size):
+            self.reads += bool(size)
+            return super().read(size) if self.reads < 2 else 1 / 0
+
+    secret = next(file for file in files_of(closed) if file.suffix == ".secret").read_text().strip()
+    with pytest.raises(ZeroDivisionError) as caught:
+        acta.Client(closed.url).queue("q").enqueue(attachments={"a": Failing(b"1")})
+    assert secret not in report(caught.value.with_traceback(caught.tb.tb_next))
 
 
 @pytest.mark.parametrize("kind", [acta.Client, acta.AsyncClient])

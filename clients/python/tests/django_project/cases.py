@@ -390,7 +390,7 @@ def test_an_instrumented_request_leads_to_one_trace_and_one_report():
         urlpatterns = (path("", transaction.atomic(lambda _: HttpResponse(tasks.parse.enqueue("{").id))),)
 
     trace.set_tracer_provider(instrumented.provider)
-    instrumented.instrument("Django", "HTTPXClient", "SQLite3", "Threading", "Asyncio")
+    instrumented.instrument("Django", "URLLib3", "SQLite3", "Threading", "Asyncio")
     instrumented.start_sentry()
     with override_settings(ROOT_URLCONF=Urls):
         Client().get("/")

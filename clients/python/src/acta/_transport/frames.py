@@ -5,7 +5,6 @@ import selectors
 import socket
 import threading
 import time
-import weakref
 from contextlib import suppress
 from json.encoder import encode_basestring_ascii as quoted
 from urllib.parse import urlsplit
@@ -53,8 +52,11 @@ class Frames:
         self._received = bytearray()
         self._socket = keep_from_forks(socket.socket())
         self._selector = Selector()
-        # Not sooner, because a thread that is about to use the descriptor could meet another file under its number.
-        weakref.finalize(self, _close, self._socket).atexit = False
+
+    def __del__(self) -> None:
+        """Not sooner, because a thread that is about to use the descriptor could meet another file under its number."""
+        with suppress(AttributeError, OSError):  # The process had no room for it, or has closed all its files.
+            self._socket.close()
 
     def connect(self, address: Address, timeout: float) -> None:
         server = urlsplit(address.url)
@@ -140,8 +142,3 @@ class Frames:
             return self.end()
         self.is_full = False
         self.begin_writing()
-
-
-def _close(connection: socket.socket) -> None:
-    with suppress(OSError):  # The process may have closed all its files.
-        connection.close()

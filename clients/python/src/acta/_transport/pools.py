@@ -161,11 +161,11 @@ def _require_whole(response: Response) -> None:
 
 def _explained(error: BaseException, flight: Flight) -> BaseException:
     """Without the traceback: urllib3's variables hold the token, and error reporters print variables."""
-    if isinstance(error, _FileError):
-        error = error.args[0]
-    elif isinstance(error, HTTPError | TransportError) and not flight.has_sent:
-        error = error if isinstance(error, ConnectError) else ConnectError(str(error))
-    elif isinstance(error, HTTPError):
-        error = ReadTimeout("timed out") if isinstance(error, ReadTimeoutError) else ReadError(str(error))
     error.__context__ = error.__cause__ = error.__traceback__ = None
+    if isinstance(error, _FileError):
+        return _explained(error.args[0], flight)
+    if isinstance(error, HTTPError | TransportError) and not flight.has_sent:
+        return error if isinstance(error, ConnectError) else ConnectError(str(error))
+    if isinstance(error, HTTPError):
+        return ReadTimeout("timed out") if isinstance(error, ReadTimeoutError) else ReadError(str(error))
     return error
