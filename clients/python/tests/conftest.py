@@ -68,7 +68,13 @@ def frequent_heartbeats(monkeypatch):
 def skip_time(monkeypatch):
     """A function that moves the clock of calls' deadlines forward by some seconds."""
     skipped = []
-    for module in ("_transport.attempts", "_transport.flight", "_transport.turns", "_producing.following"):
+    for module in (
+        "_transport.attempts",
+        "_transport.flight",
+        "_transport.pools",
+        "_transport.turns",
+        "_producing.following",
+    ):
         monkeypatch.setattr(f"acta.{module}.monotonic", lambda: time.monotonic() + sum(skipped))
     return skipped.append
 

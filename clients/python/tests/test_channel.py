@@ -255,6 +255,32 @@ def test_a_hung_server_is_replaced_although_its_callers_give_up(client, sqlite, 
         eventually(lambda: pid not in started())
 
 
+def test_a_hung_server_is_replaced_although_each_call_closes_its_client(client, sqlite, started, short_ticks):
+    client.close()
+    (pid,) = started()
+    with frozen(pid):
+        with acta.Client(sqlite, timeout=0.1) as own, pytest.raises(acta.CallTimedOut):
+            own.queue("plain/q").enqueue()
+        eventually(lambda: pid not in started())
+
+
+def test_ctrl_c_at_the_start_of_a_channel_leaves_no_thread(client, sqlite, monkeypatch):
+    def channels():
+        return [thread for thread in threading.enumerate() if thread.name == "acta-channel"]
+
+    def interrupted(thread):
+        start(thread)
+        raise KeyboardInterrupt
+
+    before, start = set(channels()), threading.Thread.start
+    client.close()
+    own = acta.Client(sqlite)
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr(threading.Thread, "start", interrupted)
+        own.schedules()
+    eventually(lambda: before.issuperset(channels()))
+
+
 def test_a_server_that_holds_a_call_is_not_taken_for_hung(client, queue, started, short_ticks, monkeypatch):
     def note(number, *rest):
         pings.append(rest[1] == "/private/ping")

@@ -242,6 +242,30 @@ def test_an_idle_connection_is_not_used_for_ever(peer, client, skip_time):
     assert len(peer.accepted) == 2
 
 
+def test_the_connections_of_a_burst_expire_while_one_stays_in_use(peer, client, skip_time):
+    def together(_):
+        burst.wait(TIMEOUT)
+        return [sized()]
+
+    burst, peer.answer = threading.Barrier(3), together
+    for call in [background(lambda: client._http.call(Request("GET", "/a"))) for _ in range(3)]:
+        call.result(TIMEOUT)
+    peer.answer = lambda _: [sized()]
+    for _ in range(2):
+        skip_time(0.6 * TIMEOUT)
+        client.queue("q").enqueue()
+    eventually(lambda: len(peer.ended) == 2)
+    assert len(peer.accepted) == 3
+
+
+def test_closing_a_client_leaves_no_connection_to_the_garbage_collector(peer, client):
+    client.queue("q").enqueue()
+    manager = client._http.connections._pools._manager.get()[1]
+    kept = [manager.pools[key] for key in manager.pools.keys()]  # noqa: SIM118
+    client.close()
+    eventually(lambda: len(peer.ended) == len(kept) == 1)
+
+
 def test_a_cancelled_coroutine_hangs_up(peer):
     async def main():
         call = asyncio.create_task(acta.AsyncClient(peer.url).retry("j1"))  # It would wait for two minutes.

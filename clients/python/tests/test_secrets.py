@@ -4,11 +4,14 @@ import signal
 import sys
 import threading
 import traceback
+from collections.abc import Iterable
 
 import pytest
 from robocorp.log import iter_decoded_log_format_from_stream
 
 import acta
+from acta._transport.launcher import Address
+from acta._transport.urls import SecretUrl
 from support import run
 
 
@@ -56,6 +59,11 @@ def test_no_traceback_shows_the_token(gateway, mistake):
         MISTAKES[mistake](gateway)
     shown = report(caught.value)
     assert os.environ["ACTA_TOKEN"] not in shown
+
+
+def test_a_reporter_that_prints_the_members_of_tuples_finds_no_secret():
+    assert "zqzq" not in repr([*SecretUrl.parse("http://user:zqzq@zqzq/zqzq")])
+    assert not isinstance(Address("http://127.0.0.1", "zqzq"), Iterable)
 
 
 @pytest.mark.parametrize("has_scheme", [True, False])

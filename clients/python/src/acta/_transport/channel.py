@@ -55,7 +55,11 @@ class Channel:
         self._has_connected = False
         self._is_under_suspicion = False
         self._silent_ticks = 0
-        threading.Thread(target=self._run, args=[find, on_hang], name="acta-channel", daemon=True).start()
+        try:
+            threading.Thread(target=self._run, args=[find, on_hang], name="acta-channel", daemon=True).start()
+        except BaseException:  # After Ctrl+C the thread may be running, and nobody would ever end it.
+            self.close()
+            raise
 
     @property
     def is_interrupted(self) -> bool:
@@ -104,10 +108,16 @@ class Channel:
         self._is_under_suspicion = True
 
     def close(self) -> None:
-        """End it once its open calls have ended."""
+        """End it once its open calls have ended, and a server that has left one unanswered has shown that it lives."""
         self.is_usable = False
-        if not self.calls:
+        if self._is_under_suspicion:
+            self._ping()
+        elif not self.calls:
             self._frames.end()
+
+    def _ping(self) -> None:
+        self._frames.queued[_PING] = call_frame(_PING, "GET", "/private/ping", {}, b"")
+        self._frames.flush()
 
     def _queue(self, number: int, call: _Call, frame: bytes) -> None:
         # In this order, so that either the call sees the channel's end, or that end sees the call.
@@ -130,7 +140,7 @@ class Channel:
         error: TransportError = ReadError("the channel has closed")
         try:
             self._open(address := find(_START_TIMEOUT))
-            while self.is_usable or self.calls:
+            while self.is_usable or self.calls or self._is_under_suspicion:
                 if self._receive():
                     self._deliver(self._frames.take_answers())
         except _Hung:
@@ -167,8 +177,7 @@ class Channel:
         if self._has_connected and self._silent_ticks >= _TICKS_UNTIL_PING:
             if self._silent_ticks == _TICKS_UNTIL_PING:
                 self.suspect()
-                frames.queued[_PING] = call_frame(_PING, "GET", "/private/ping", {}, b"")
-                frames.flush()
+                self._ping()
             elif _PING in frames.queued and not frames.is_full:
                 raise ReadError("a signal handler has interrupted a write to the channel")
         return False

@@ -8,14 +8,9 @@ from .ledger_ids import LedgerIds
 from .local_server import LocalServer
 from .private import PRIVATE_URL, Outboxes, PrivateServer, is_database_url, private_server
 from .proxies import find_proxy
-from .urls import SecretUrl
+from .urls import Secret, SecretUrl
 
 DEFAULT_URL = "http://127.0.0.1:7878"
-
-
-class Secret(str):
-    def __repr__(self) -> str:
-        return "<Secret>"
 
 
 class Endpoint:

@@ -102,7 +102,11 @@ class Watched(HTTPConnection):
         """The pool asks this before it lends the connection again."""
         with self._handover:
             self._flight = None
-        return monotonic() - self._used_at < _KEEP_ALIVE and super().is_connected
+        return not self.has_expired and super().is_connected
+
+    @property
+    def has_expired(self) -> bool:
+        return monotonic() - self._used_at >= _KEEP_ALIVE
 
     def interrupt(self, flight: Flight) -> None:
         with self._handover:

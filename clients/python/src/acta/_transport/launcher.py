@@ -16,8 +16,9 @@ import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any, NamedTuple, cast
+from typing import IO, Any, cast
 
 from .._runtime.logger import logger
 from .._runtime.process import at_fork
@@ -46,7 +47,10 @@ _running: set["ServerProcess"] = set()
 _starting = threading.RLock()
 
 
-class Address(NamedTuple):
+@dataclass(frozen=True, repr=False)
+class Address:
+    """It is no tuple, because error reporters print a tuple's members."""
+
     url: str
     token: str | None
 

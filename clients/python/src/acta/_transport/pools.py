@@ -13,6 +13,7 @@ from urllib3.exceptions import HTTPError, ReadTimeoutError
 
 from .._model.exchange import ConnectError, ReadError, ReadTimeout, Response, TransportError
 from .._model.request import Download, Upload
+from .._runtime.clock import monotonic
 from .._runtime.process import PerProcess
 from .._version import __version__
 from .endpoint import Endpoint
@@ -25,6 +26,8 @@ from .trust import Trust, Verify
 _CONNECT_TIMEOUT = 5.0
 # It does not limit the open connections: a heartbeat must never wait behind other requests.
 _MAX_IDLE_CONNECTIONS = 500
+_SWEEP_INTERVAL = 1.0
+_LOCK_WAIT = 0.1
 _CHUNK_BYTES = 64 << 10
 _HEADERS = {"User-Agent": f"acta-python/{__version__}", "Content-Type": "application/json", "Accept-Encoding": "gzip"}
 
@@ -43,6 +46,7 @@ class Pools:
         self._manager: PerProcess[tuple[Address | None, urllib3.PoolManager] | None] = PerProcess(lambda: None)
         # Those of a gateway, which may route by them.
         self._cookies = PerProcess(CookieJar)
+        self._swept_at = monotonic()
 
     def request(self, flight: Flight, headers: dict[str, str], private: PrivateServer | None) -> Response:
         local = self._endpoint.local
@@ -64,6 +68,7 @@ class Pools:
     def close(self) -> None:
         if current := self._manager.get():
             self._manager.set(None)
+            _close_idle(current[1], only_expired=False)
             current[1].clear()
 
     def _get(self, address: Address | None) -> urllib3.PoolManager:
@@ -72,6 +77,10 @@ class Pools:
         if not current or current[0] != address:
             self.close()
             self._manager.set(current := (address, self._new_manager()))
+        # The pool lends its newest connection, so it would keep the others of a burst for ever.
+        if monotonic() - self._swept_at >= _SWEEP_INTERVAL:
+            self._swept_at = monotonic()
+            _close_idle(current[1], only_expired=True)
         return current[1]
 
     def _new_manager(self) -> urllib3.PoolManager:
@@ -118,6 +127,19 @@ class Pools:
         finally:
             answer.close()  # After a whole body, the connection is back in the pool already.
             answer.release_conn()
+
+
+def _close_idle(manager: urllib3.PoolManager, *, only_expired: bool) -> None:
+    """urllib3 leaves the connections of a pool that it drops to the garbage collector."""
+    for pool in map(manager.pools.get, manager.pools.keys()):
+        # A signal handler may have interrupted this thread while it holds the lock.
+        if pool and (idle := pool.pool) and idle.mutex.acquire(timeout=_LOCK_WAIT):
+            try:
+                for connection in idle.queue:
+                    if connection and (connection.has_expired or not only_expired):
+                        connection.close()
+            finally:
+                idle.mutex.release()
 
 
 @cache

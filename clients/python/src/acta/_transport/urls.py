@@ -6,8 +6,13 @@ from urllib.parse import unquote_to_bytes
 from urllib3.util import Url, parse_url
 
 
+class Secret(str):
+    def __repr__(self) -> str:
+        return "<Secret>"
+
+
 class SecretUrl(Url):
-    """Error reporters print a frame's variables."""
+    """Error reporters print a frame's variables, and some also the members of a tuple."""
 
     def __repr__(self) -> str:
         return "<Url>"
@@ -16,9 +21,10 @@ class SecretUrl(Url):
     def parse(cls, text: object) -> "SecretUrl":
         """Without a scheme or a host if it is invalid."""
         try:
-            return cls(*parse_url(text)) if isinstance(text, str) else cls()
+            parts = parse_url(text) if isinstance(text, str) else Url()
         except ValueError:
             return cls()
+        return cls._make(Secret(part) if isinstance(part, str) else part for part in parts)
 
     @property
     def bare_host(self) -> str:
