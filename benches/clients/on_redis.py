@@ -63,6 +63,17 @@ def redis_server(binary: str) -> Iterator[str]:
         yield url
 
 
+@contextmanager
+def acta_url(args: argparse.Namespace) -> Iterator[str]:
+    """That of a new ledger, which has a shared server unless the client is to start a private one."""
+    if args.private:
+        with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+            yield f"sqlite:{folder}/acta.db"
+    else:
+        with Server() as server:
+            yield server.url
+
+
 def node_rate(args: argparse.Namespace, system: str, url: str, jobs: int, callers: int | None) -> float:
     script = Path(args.peers, "on_redis.mjs")
     arguments = [system, url, "enqueue" if callers else "drain", str(jobs), str(callers or args.concurrency)]
@@ -75,8 +86,8 @@ def bullmq_rate(args: argparse.Namespace, jobs: int, callers: int | None) -> flo
 
 
 def typescript_rate(args: argparse.Namespace, jobs: int, callers: int | None) -> float:
-    with Server() as server:
-        return node_rate(args, str(TYPESCRIPT_CLIENT), server.url, jobs, callers)
+    with acta_url(args) as url:
+        return node_rate(args, str(TYPESCRIPT_CLIENT), url, jobs, callers)
 
 
 def enqueue_rate(add: Callable[[int], object], count: Callable[[], int], jobs: int, callers: int) -> float:
@@ -113,7 +124,7 @@ def celery_rate(args: argparse.Namespace, jobs: int, callers: int | None) -> flo
 
 
 def python_rate(args: argparse.Namespace, jobs: int, callers: int | None) -> float:
-    with Server() as server, acta.Client(server.url) as client:
+    with acta_url(args) as url, acta.Client(url) as client:
         queue = client.queue("plain/bench")
         if callers:
             add = partial(queue.enqueue, name="noop")
@@ -133,6 +144,7 @@ def main() -> None:
     parser.add_argument("--redis-server", default="redis-server", help="the binary")
     parser.add_argument("--clients", nargs="+", choices=list(pairs), default=list(pairs))
     parser.add_argument("--rows", nargs="+", choices=list(ACTIONS), default=list(ACTIONS))
+    parser.add_argument("--private", action="store_true", help="give the clients a database URL")
     args = parser.parse_args()
     os.environ["ACTA_ORCHESTRATOR"] = args.orchestrator
 

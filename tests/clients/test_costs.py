@@ -175,11 +175,26 @@ def test_a_repeated_poll_does_not_wait_for_the_jobs_that_it_holds(ledger):
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_a_step_takes_one_trip(stack, ledger, language):
+def test_a_step_or_a_log_line_takes_one_trip_of_one_statement(stack, ledger, language):
     application = ledger.application(stack, language)
     application.start_workers([QUEUE])
-    rounds = [ledger.count(lambda: application.run_job(QUEUE, steps=5)) for _ in range(WARM_UP_CALLS)]
-    assert typical(rounds[WARM_UP_CALLS // 2 :]).total() == 3 + 5
+    rounds = [ledger.count(lambda: application.run_job(QUEUE, steps=5, lines=4)) for _ in range(WARM_UP_CALLS)]
+    trips = typical(rounds[WARM_UP_CALLS // 2 :])
+    assert trips.total() == 3 + 5 + 4
+    assert [(len(trip), count) for trip, count in trips.items() if "_append_log(" in trip[0]] == [(1, 4)]
+
+
+def test_a_wait_for_a_result_reads_its_job_once_a_second(ledger):
+    [job] = call(ledger, "POST", f"{QUEUE}/items", {"items": [{}]})["items"]
+    with ThreadPoolExecutor() as pool:
+        url = f"{ledger.server.url}/jobs/{job['id']}?wait=60s"
+        waiting = pool.submit(httpx.get, url, timeout=TIMEOUT, trust_env=False, verify=False)
+        eventually(lambda: any("LISTEN acta" in "".join(trip.statements) for trip in ledger.proxy.trips))
+        time.sleep(POLL_S)
+        statements = sum(len(trip.statements) for trip in ledger.watch(WATCH_S))
+        settle(ledger, QUEUE, call(ledger, "POST", f"{QUEUE}/claim", {"robot": "test"})["items"])
+        assert waiting.result().json()["state"] == "succeeded"
+    assert statements / WATCH_S <= 20
 
 
 @pytest.mark.parametrize("language", LANGUAGES)

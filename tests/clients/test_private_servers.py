@@ -44,11 +44,12 @@ def test_a_worker_maintains_the_queues_of_others(stage, language):
     assert stage.ended(job).failure.code == "expired"
 
 
-def test_a_job_outlasts_its_workers_server(stage, language):
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "frozen"])
+def test_a_job_outlasts_its_workers_server(stage, language, fault):
     job = stage.queue.enqueue(name="charge", max_attempts=1)
     worker = stage.start(language, "work")
     stage.wait_for("waiting")
-    os.kill(*servers_of(worker.pid), signal.SIGKILL)
+    os.kill(*servers_of(worker.pid), fault)
     stage.let_go()
     assert (stage.ended(job).output, stage.ended(job).raw["fence"]) == (scenarios.LARGE, 1)
     assert stage.client.result(stage.call(language, "enqueue"), TIMEOUT)["by"] == language
@@ -62,5 +63,20 @@ def test_a_killed_workers_job_goes_on_in_the_other_language(stage, language, oth
     eventually(lambda: not servers_of(worker.pid))
     assert stage.get(f"/queues/{QUEUE}")["states"]["ready"] == 1
     stage.let_go()
+    stage.call(other, "drain")
+    assert (stage.client.result(job.id, 0), stage.count("charged")) == (scenarios.LARGE, 1)
+
+
+def test_a_worker_finds_a_predecessor_that_died_with_its_server_under_another_url(stage, language, other):
+    job = stage.queue.enqueue(name="charge", max_attempts=1, lease=600)
+    worker = stage.start(language, "work")
+    stage.wait_for("waiting")
+    [server] = servers_of(worker.pid)
+    for pid, fault in (worker.pid, signal.SIGSTOP), (server, signal.SIGKILL), (worker.pid, signal.SIGKILL):
+        os.kill(pid, fault)
+    worker.wait()
+    stage.let_go()
+    # Only the ledger's id is the same for both.
+    stage.url = stage.url.replace("sqlite:", "sqlite:/.").replace("postgres://", "postgresql://")
     stage.call(other, "drain")
     assert (stage.client.result(job.id, 0), stage.count("charged")) == (scenarios.LARGE, 1)

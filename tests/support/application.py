@@ -7,7 +7,7 @@ import sys
 import time
 from pathlib import Path
 
-from .processes import ENVIRONMENT, REPOSITORY
+from .processes import BINARY, ENVIRONMENT, REPOSITORY
 from .waiting import DEADLINE_S, background
 
 PROGRAMS = Path(__file__).with_name("programs")
@@ -25,9 +25,11 @@ START_S = 4
 
 
 class Application:
-    def __init__(self, language: str, url: str) -> None:
+    def __init__(self, language: str, url: str, binary: str = BINARY) -> None:
+        """With a database's URL, `binary` is its private server."""
         self.language = language
-        env = ENVIRONMENT | {"ACTA_URL": url, "PYTHONPATH": str(REPOSITORY / "clients/python/src")}
+        env = ENVIRONMENT | {"ACTA_URL": url, "ACTA_ORCHESTRATOR": binary}
+        env["PYTHONPATH"] = str(REPOSITORY / "clients/python/src")
         # It exits at the end of its input, so it does not outlive this process.
         self.process = subprocess.Popen(COMMANDS[language], env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
@@ -42,7 +44,7 @@ class Application:
         assert background(self.process.stdout.readline).result(DEADLINE_S), f"{call} failed in {self.language}"
 
     def add(self, queue: str, **payload: int) -> None:
-        """The job saves as many `steps` as its payload says."""
+        """The job saves as many `steps`, and logs as many `lines`, as its payload says."""
         self.call("add", queue, payload)
 
     def add_many(self, queue: str, count: int) -> None:

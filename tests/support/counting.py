@@ -45,14 +45,17 @@ class CountedLedger:
         # It bypasses the proxy.
         self.direct_url: str = postgres.url(self.database)
         self.proxy = cleanup.enter_context(closing(PostgresProxy(f"{postgres.folder}/.s.PGSQL.5432")))
-        url = f"postgres://postgres@127.0.0.1:{self.proxy.port}/{self.database}"
+        self.url = url = f"postgres://postgres@127.0.0.1:{self.proxy.port}/{self.database}"
+        self.binary = binary
         arguments = [] if has_loops else ["--no-scheduler", "--no-drains", "--no-relays"]
         options = {"binary": binary, "database_url": url, "env": ENVIRONMENT | {"RUST_LOG": "error"}}
         server = Server(root / self.database, "--migrate", *arguments, maintenance=has_loops, **options)
         self.server = cleanup.enter_context(closing(server))
 
-    def application(self, cleanup: ExitStack, language: str) -> Application:
-        return cleanup.enter_context(closing(Application(language, self.server.url)))
+    def application(self, cleanup: ExitStack, language: str, *, is_private: bool = False) -> Application:
+        """One that `is_private` has a server of its own, whose trips count too."""
+        url = self.url if is_private else self.server.url
+        return cleanup.enter_context(closing(Application(language, url, self.binary)))
 
     def trips_since(self, first: int) -> list[Trip]:
         return [trip for trip in self.proxy.trips[first:] if not trip.is_setup]

@@ -18,6 +18,7 @@ FAULTS = [
     ("crash", "library"),
     ("disconnect", "remote"),
     *(("kill-server", role) for role in ("client", "enqueuer")),
+    ("freeze-server", "client"),
 ]
 RELAY_HOLD_S = 1
 DRAIN_TAKEOVER_S = 5
@@ -33,7 +34,8 @@ def inject(cluster, kind, role, delay_s):
     find = find_relay if role == "relay" else trap
     victim, work = wait_for(f"work in flight in the role {role}", lambda: find(cluster, role, delay_s))
     record(cluster.folder, "fault", kind=kind, role=role, victim=victim, at_ms=time.time() * 1000, **work)
-    strikes = {"kill": kill, "freeze": freeze, "crash": crash, "disconnect": disconnect, "kill-server": kill_server}
+    strikes = {"kill": kill, "freeze": freeze, "crash": crash, "disconnect": disconnect}
+    strikes |= {"kill-server": kill_server, "freeze-server": freeze_server}
     strikes[kind](cluster, victim, work)
     cluster.release_caught()
 
@@ -73,6 +75,15 @@ def kill_server(cluster, victim, _work):
     """Kills a client's private server, which the client has to replace."""
     for server in wait_for("a private server", lambda: servers_of(cluster.processes[victim].pid)):
         os.kill(server, signal.SIGKILL)
+
+
+def freeze_server(cluster, victim, _work):
+    """Freezes a client's private server for good, so that the client has to kill it."""
+    client = cluster.processes[victim].pid
+    frozen = set(wait_for("a private server", lambda: servers_of(client)))
+    for server in frozen:
+        os.kill(server, signal.SIGSTOP)
+    wait_for("the client to kill its frozen server", lambda: frozen.isdisjoint(servers_of(client)), 0.2)
 
 
 def freeze(cluster, victim, work):

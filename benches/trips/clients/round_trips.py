@@ -8,7 +8,7 @@ from functools import partial
 from support.application import LANGUAGES
 from support.counting import Kind, kinds_of, typical
 
-from .bench import Bench, Cost, Figure, at_low_rate, describe, in_bulk
+from .bench import QUEUE, WARM_UP_JOBS, Bench, Cost, Figure, at_low_rate, describe, in_bulk
 
 SINGLE_JOBS, BULK_JOBS, DRAINS = 21, 100, 5
 MANY = 20
@@ -31,6 +31,15 @@ def low_rate(language: str, bench: Bench, cleanup: ExitStack) -> Cost:
 def with_free_slots(language: str, bench: Bench, cleanup: ExitStack) -> Cost:
     """The worker polls for its other slots while the job runs."""
     return cost_of(typical_job(language, bench, cleanup, concurrency=4))
+
+
+def private_job(language: str, bench: Bench, cleanup: ExitStack) -> Cost:
+    """The application has a database URL, and the job three steps and a line in its log."""
+    ledger = bench.ledger(cleanup)
+    application = ledger.application(cleanup, language, is_private=True)
+    application.start_workers([QUEUE])
+    job = partial(application.run_job, QUEUE, steps=3, lines=1)
+    return cost_of(typical([ledger.count(job) for _ in range(WARM_UP_JOBS + SINGLE_JOBS)][WARM_UP_JOBS:]))
 
 
 def typical_drain(language: str, jobs: int, bench: Bench, cleanup: ExitStack) -> Counter[Kind]:
@@ -64,6 +73,7 @@ JOBS = [
         ("a job at a low rate", low_rate),
         ("a job at a low rate, with 4 slots", with_free_slots),
         (f"{BULK_JOBS} jobs in bulk", bulk),
+        ("three steps through a private server", private_job),
     )
 ]
 IDLE = [

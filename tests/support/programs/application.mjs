@@ -14,6 +14,7 @@ let runs = 0;
 
 async function handle(job) {
   for (let nth = 0; nth < (job.payload.steps ?? 0); nth++) await job.step(String(nth), () => ({}));
+  for (let nth = 0; nth < (job.payload.lines ?? 0); nth++) await job.log(String(nth));
   runs += 1;
   handler.emit("run");
 }

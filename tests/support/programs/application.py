@@ -18,6 +18,8 @@ runs = threading.Semaphore(0)
 def handle(item: acta.Item) -> None:
     for nth in range(item.payload.get("steps", 0)):
         item.step(str(nth), dict)
+    for nth in range(item.payload.get("lines", 0)):
+        item.log(str(nth))
     runs.release()
 
 
