@@ -55,6 +55,14 @@ def test_a_python_worker_is_dead_only_once_its_socket_is_closed(signs):
     assert signs.dead() == {WORKER}
 
 
+def test_a_python_worker_tells_node_to_trust_a_refusal_except_under_gvisor(signs):
+    signs.put_up(WORKER)
+    path = signs._paths(WORKER)[0]
+    assert path.with_suffix(".stream").exists() == (socket.socket is not GvisorSocket)
+    signs.close(WORKER)
+    assert list(path.parent.glob(f"{path.name}*")) == []
+
+
 def test_the_file_beside_a_node_workers_sign_goes_with_it(signs):
     path = signs._paths(WORKER)[0]
     with socket.socket(socket.AF_UNIX) as held:
@@ -67,7 +75,7 @@ def test_the_file_beside_a_node_workers_sign_goes_with_it(signs):
 
 def signs_of(place):
     machine = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    return list(Path(folders()[-1]).glob(sha256(f"{machine} {place}".encode()).hexdigest()[:16] + "-*"))
+    return list(Path(folders()[-1]).glob(sha256(f"{machine} {place}".encode()).hexdigest()[:16] + "-" + "?" * 13))
 
 
 @pytest.mark.parametrize("credentials", ["none", "token", "url"])

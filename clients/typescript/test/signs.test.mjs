@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import { join } from "node:path";
 import { Signs } from "../dist/worker/signs.js";
@@ -40,9 +40,9 @@ async function besideDatagram(context) {
   await signs.putUp();
   const path = filesOf(own).sort()[0].replace(own, id);
   const child = spawn("python3", ["-c", HOLD_DATAGRAM, path]);
-  context.after(() => (child.kill(), signs.close(), rmSync(path, { force: true })));
+  context.after(() => (child.kill(), signs.close(), signs.takeDown(id)));
   await once(child.stdout, "data");
-  return { signs, id, child };
+  return { signs, id, child, path };
 }
 
 /** gVisor refuses a socket of another type, where Linux answers EPROTOTYPE. */
@@ -59,8 +59,9 @@ test("under gVisor, a live worker with a datagram socket is not taken for dead",
   assert.deepEqual([await signs.dead(), await signs.dead()], [[], []]);
 });
 
-test("a refusal after another answer proves a death", async (context) => {
-  const { signs, id, child } = await besideDatagram(context);
+test("a datagram socket's refusal proves a death if the file beside it says so", async (context) => {
+  const { signs, id, child, path } = await besideDatagram(context);
+  writeFileSync(`${path}.stream`, "");
   assert.deepEqual(await signs.dead(), []);
   await kill(child);
   assert.deepEqual([await signs.dead(), await signs.dead()], [[id], [id]]);

@@ -33,9 +33,15 @@ pub(crate) struct Sign {
 impl Drop for Sign {
     fn drop(&mut self) {
         // On Windows, a file can be removed while it is open.
-        let _ = fs::remove_file(&self.path);
+        remove(&self.path);
         self.held = None;
     }
+}
+
+/// Removes a sign and the file beside it. Another worker may have been quicker.
+fn remove(sign: &Path) {
+    let _ = fs::remove_file(sign);
+    let _ = fs::remove_file(sign.with_extension("stream"));
 }
 
 impl Signs {
@@ -72,10 +78,7 @@ impl Signs {
 
     pub(crate) fn take_down(&self, id: HolderId) {
         for folder in &self.folders {
-            // Another worker may have been quicker.
-            let _ = fs::remove_file(folder.join(format!("{}{id}", self.prefix)));
-            // Node.js marks the type of its socket.
-            let _ = fs::remove_file(folder.join(format!("{}{id}.stream", self.prefix)));
+            remove(&folder.join(format!("{}{id}", self.prefix)));
         }
     }
 }
@@ -131,6 +134,10 @@ mod system {
     pub(super) fn hold(path: &Path) -> Result<Held> {
         let unready = path.with_extension("new");
         let socket = UnixDatagram::bind(&unready)?;
+        // Node.js can probe only with a stream. This file tells it that such a probe is refused only after a death.
+        if !UnixStream::connect(&unready).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
+            fs::write(path.with_extension("stream"), "")?;
+        }
         fs::rename(unready, path).map(|()| socket)
     }
 
@@ -142,6 +149,16 @@ mod system {
     fn refuses_all(path: &Path, is_refusal: fn(std::io::Error) -> bool) -> bool {
         UnixDatagram::unbound().is_ok_and(|probe| probe.connect(path).is_err_and(is_refusal))
             && UnixStream::connect(path).is_err_and(is_refusal)
+    }
+
+    #[test]
+    fn a_sign_tells_node_to_trust_a_refusal_and_leaves_nothing_behind() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("sign");
+        let sign = super::Sign { held: Some(hold(&path).unwrap()), path };
+        assert!(folder.path().join("sign.stream").exists());
+        drop(sign);
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 
     #[test]

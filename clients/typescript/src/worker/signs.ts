@@ -20,7 +20,7 @@ import {
 
 const IS_LINUX = process.platform === "linux";
 const ID = /^[0-9a-f]{13}$/;
-/** The ending of an empty file which says that the sign beside it is a stream socket. */
+/** The ending of an empty file which says that the sign beside it refuses a stream only once it is dead. */
 const STREAM = ".stream";
 
 const sha256 = (text: string) => createHash("sha256").update(text).digest("hex");
@@ -62,8 +62,6 @@ export class Signs {
   #folders: string[] = [];
   #prefix = "";
   readonly #held: (() => void)[] = [];
-  /** The sockets that have given another answer than a refusal. */
-  readonly #answered = new Set<string>();
 
   constructor(
     place: string,
@@ -87,7 +85,6 @@ export class Signs {
 
   /** The other workers whose processes have ended. */
   async dead(): Promise<string[]> {
-    for (const path of this.#answered) if (!fs.existsSync(path)) this.#answered.delete(path);
     const dead = [];
     for (const folder of this.#folders) {
       for (const name of orElse(() => fs.readdirSync(folder), [])) {
@@ -113,9 +110,7 @@ export class Signs {
   /** Rust and Python hold datagram sockets, and under gVisor those refuse a stream even while they live. */
   async #isDead(path: string): Promise<boolean> {
     if (!IS_LINUX) return probeFile(path) === "opened";
-    const answer = await probeSocket(path);
-    if (answer === "connected" || answer === "EPROTOTYPE") this.#answered.add(path);
-    return answer === "ECONNREFUSED" && (this.#answered.has(path) || fs.existsSync(path + STREAM));
+    return (await probeSocket(path)) === "ECONNREFUSED" && fs.existsSync(path + STREAM);
   }
 
   #paths(id: string): string[] {

@@ -63,6 +63,9 @@ else:
         held, unready = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM), path.with_suffix(".new")
         try:
             held.bind(str(unready))
+            # Node can probe only with a stream. This file tells it that such a probe is refused only after a death.
+            if not _refuses(str(unready), socket.SOCK_STREAM):
+                path.with_suffix(".stream").touch()
             unready.rename(path)
         except OSError:
             held.close()

@@ -74,7 +74,7 @@ class Signs:
 
     def take_down(self, worker: str) -> None:
         for path in self._paths(worker):
-            for file in path, path.with_suffix(".stream"):  # Node puts this file beside its sign.
+            for file in path, path.with_suffix(".stream"):
                 with suppress(OSError):  # Another worker may have been quicker.
                     file.unlink()
 
