@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
+from math import lcm
 
 import httpx
 import psycopg
@@ -25,6 +26,7 @@ CLAIM, SEARCH, MAINTENANCE = r"\b_claim\(", r"\b_(claim|look_out)\(", r"\b_due_q
 # PostgreSQL reads its catalogs until each of the server's connections has planned a statement five times.
 WARM_UP_CALLS = 20
 WATCH_S = 3 * POLL_S
+HEARTBEAT_S = 5
 
 
 @pytest.fixture(scope="module")
@@ -193,7 +195,7 @@ def test_a_wait_for_a_result_reads_its_job_once_a_second(ledger):
         time.sleep(POLL_S)
         statements = sum(len(trip.statements) for trip in ledger.watch(WATCH_S))
         settle(ledger, QUEUE, call(ledger, "POST", f"{QUEUE}/claim", {"robot": "test"})["items"])
-        assert waiting.result().json()["state"] == "succeeded"
+        assert waiting.result().json()["status"] == "succeeded"
     assert statements / WATCH_S <= 20
 
 
@@ -205,9 +207,11 @@ def test_twenty_idle_workers_add_at_most_ten_trips_a_second(stack, maintained, l
     application.start_workers([QUEUE], 20)
     application.await_runs(1)
     time.sleep(START_S)
-    trips = maintained.watch(WATCH_S)
+    # Whole periods of both the polls and the heartbeats, so that the count does not depend on when the watch begins.
+    seconds = lcm(POLL_S, HEARTBEAT_S)
+    trips = maintained.watch(seconds)
     statements = Counter(summary(statement) for trip in trips for statement in trip.statements)
-    assert len(trips) / WATCH_S - alone <= 10, "\n".join(
+    assert len(trips) / seconds - alone <= 10, "\n".join(
         f"{count} of {text}" for text, count in statements.most_common()
     )
     application.run_job(QUEUE)
