@@ -7,7 +7,6 @@ import { Client, defaultUrl } from "./clients/client.js";
 import type { Queue } from "./clients/queue.js";
 import type { Middleware } from "./hooks/middleware.js";
 import type { JobDefinition } from "./items/definition.js";
-import type { Fixed } from "./items/schema.js";
 import { ActaError, refuseUnknown } from "./model/errors.js";
 import type { Job, JobRef } from "./model/job.js";
 import { checkChoice, jobPath } from "./model/names.js";
@@ -16,7 +15,7 @@ import { findBinary } from "./private-server/binary.js";
 import { Launched } from "./private-server/launcher.js";
 import { bounded, CALL_OPTIONS, type CallOptions } from "./runtime/bounds.js";
 import { Clock } from "./testing/clock.js";
-import { Driver, type TestRun, type TestRunOptions, type Workers } from "./testing/driver.js";
+import { type Bench, Driver, type TestRun, type TestRunOptions, type Workers } from "./testing/driver.js";
 import { assertEnqueued, type Expected } from "./testing/enqueued.js";
 import { install } from "./testing/interception.js";
 import { ledgerAt, OTHER_SERVERS, TestLedger } from "./testing/ledger.js";
@@ -68,7 +67,7 @@ export interface TestServer {
   /** Returns the matching jobs of a definition, a queue or a job name, oldest first, or rejects with a list of all jobs. */
   assertEnqueued<Input>(
     job: JobDefinition<Input, unknown, unknown> | Queue | string,
-    expected?: Expected<Fixed<Input>>,
+    expected?: Expected<NoInfer<Input>>,
   ): Promise<Job[]>;
   /** Runs the workers' jobs one at a time in this process, until none is due. The workers need not be running. */
   runDue(workers: Workers, options?: TestRunOptions): Promise<TestRun[]>;
@@ -153,7 +152,8 @@ export async function startServer(options: TestServerOptions = {}): Promise<Test
       stopping.signal.throwIfAborted();
       ledger = openLedger(url, refusal === undefined, options);
       const client = new Client({ url, token: "", middleware: options.middleware });
-      return { root, stop, url, ...connect(client, ledger, refusal, stopping.signal) };
+      const bench = { http: client.http, clock: new Clock(client.http, refusal), stopped: stopping.signal };
+      return { root, stop, url, client, ...methodsOf(bench, ledger) };
     });
   } catch (error) {
     await stop();
@@ -182,17 +182,9 @@ function openLedger(url: string, isThrowAway: boolean, options: TestServerOption
   );
 }
 
-function connect(
-  client: Client,
-  ledger: TestLedger,
-  refusal: string | undefined,
-  stopped: AbortSignal,
-): Omit<TestServer, "root" | "stop" | "url"> {
-  const { http } = client;
-  const bench = { http, clock: new Clock(http, refusal), stopped };
+function methodsOf(bench: Bench, ledger: TestLedger): Omit<TestServer, "root" | "stop" | "url" | "client"> {
   return {
-    client,
-    assertEnqueued: (job, expected = {}) => assertEnqueued(http, ledger, job, expected),
+    assertEnqueued: (job, expected = {}) => assertEnqueued(bench.http, ledger, job, expected),
     runDue: (workers, options = {}) => Driver.use(bench, workers, options, (driver) => driver.runDue()),
     skip: (duration, workers, options = {}) =>
       Driver.use(bench, workers, options, (driver) => driver.skip(milliseconds("the duration", duration))),

@@ -4,7 +4,6 @@ import { AttachmentError, refuseUnknown, ValidationError } from "../model/errors
 import type { Wire } from "../model/wire.js";
 import { bounded, CALL_OPTIONS, type CallOptions, type Scope } from "../runtime/bounds.js";
 import { get, type Page, type Send } from "../transport/http.js";
-import type { Sink } from "../transport/streaming.js";
 import { type Attachment, fold, MAX_FILE_BYTES, refuseCollisions, toAttachment } from "./attachment.js";
 import { pathIn, toStream, writeWhole } from "./destinations.js";
 import { download } from "./download.js";
@@ -56,7 +55,7 @@ export class Attachments {
       const targets = files.map((file) => ({ file, path: pathIn(root, file) }));
       refuseCollisions("files", files);
       await mkdir(root, { recursive: true });
-      for (const { file, path } of targets) await writeWhole(path, (sink) => this.#download(file, sink, scope));
+      for (const { file, path } of targets) await writeWhole(path, (sink) => download(this.#access, file, sink, scope));
       return targets.map(({ path }) => path);
     });
   }
@@ -67,7 +66,7 @@ export class Attachments {
       const found = await this.#find(file, scope);
       const bytes = Buffer.alloc(found.size);
       let offset = 0;
-      await this.#download(found, (chunk) => void (offset += chunk.copy(bytes, offset)), scope);
+      await download(this.#access, found, (chunk) => void (offset += chunk.copy(bytes, offset)), scope);
       return bytes;
     });
   }
@@ -77,7 +76,7 @@ export class Attachments {
     refuseUnknown(options, CALL_OPTIONS);
     const { defaultTimeoutMs, signals = [], trackStream } = this.#access;
     const stream = toStream((sink, destroyed) => {
-      const work = async (scope: Scope) => this.#download(await this.#find(file, scope), sink, scope);
+      const work = async (scope: Scope) => download(this.#access, await this.#find(file, scope), sink, scope);
       return bounded(options, defaultTimeoutMs, work, [...signals, destroyed]);
     });
     trackStream?.(stream);
@@ -99,15 +98,10 @@ export class Attachments {
     return track ? track(call) : call();
   }
 
-  #download(file: Attachment, sink: Sink, scope: Scope): Promise<void> {
-    return download(this.#access.send, this.#access.jobPath, file, sink, scope);
-  }
-
   async #list(scope: Scope): Promise<Attachment[]> {
     const { send, jobPath } = this.#access;
-    const files = (await send<Page<Wire<"Attachment">>>(get(`${jobPath}/attachments`), scope)).body.items.map(
-      toAttachment,
-    );
+    const { body } = await send<Page<Wire<"Attachment">>>(get(`${jobPath}/attachments`), scope);
+    const files = body.items.map(toAttachment);
     if (files.every(isAttachment)) return files;
     throw new AttachmentError("the server listed a file with an invalid id, name or size");
   }

@@ -11,7 +11,7 @@ import type { Attachment } from "./attachment.js";
 const MAX_FRUITLESS_RESPONSES = 3;
 
 /** Gives `sink` each byte once, and the last chunk only if the whole file matches its digest. */
-export async function download(send: Send, jobPath: string, file: Attachment, sink: Sink, scope: Scope): Promise<void> {
+export async function download(job: { send: Send; jobPath: string }, file: Attachment, sink: Sink, scope: Scope) {
   const damaged = (why: string) => new AttachmentError(`the file ${file.id} ${why}; it may be damaged`);
   const hash = createHash("sha256");
   let receivedBytes = 0;
@@ -43,7 +43,7 @@ export async function download(send: Send, jobPath: string, file: Attachment, si
     };
   };
 
-  await send({ ...get(`${jobPath}/attachments/${file.id}`), receive }, scope);
+  await job.send({ ...get(`${job.jobPath}/attachments/${file.id}`), receive }, scope);
   if (receivedBytes !== file.size || hash.digest("hex") !== file.sha256) throw damaged("does not match its digest");
   if (last) await deliver(last);
 }

@@ -1,6 +1,6 @@
 // The files that a caller passes: their checks, and their content a chunk at a time.
 
-import { open, stat } from "node:fs/promises";
+import { type FileHandle, open, stat } from "node:fs/promises";
 import { basename, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { isUint8Array } from "node:util/types";
@@ -101,11 +101,11 @@ async function sizeOnDisk(what: string, path: string): Promise<number> {
 
 /** Yields exactly `size` bytes, or throws. */
 export async function* chunksOf({ name, content, size }: MeasuredSource): AsyncGenerator<Uint8Array, void> {
-  let reader;
+  let file: FileHandle | undefined;
   try {
-    reader = await openReader(content);
+    const opened = typeof content === "string" ? (file = await open(content)) : content;
     for (let start = 0; start < size;) {
-      const chunk = await reader.read(start, Math.min(start + CHUNK_BYTES, size));
+      const chunk = await readPart(opened, start, Math.min(start + CHUNK_BYTES, size));
       if (chunk.length === 0) throw new Error("it has become shorter");
       start += chunk.length;
       yield chunk;
@@ -113,28 +113,15 @@ export async function* chunksOf({ name, content, size }: MeasuredSource): AsyncG
   } catch (cause) {
     throw new AttachmentError(`${name} cannot be read: ${messageOf(cause)}`, { cause });
   } finally {
-    await reader?.close?.();
+    await file?.close();
   }
 }
 
-interface Reader {
-  read(start: number, end: number): Promise<Uint8Array>;
-  close?(): Promise<void>;
-}
-
-async function openReader(content: Source["content"]): Promise<Reader> {
+async function readPart(content: FileHandle | Uint8Array | Blob, start: number, end: number): Promise<Uint8Array> {
   // The stream of a Blob may copy all of it at once.
-  if (isBlob(content))
-    return { read: async (start, end) => new Uint8Array(await content.slice(start, end).arrayBuffer()) };
+  if (isBlob(content)) return new Uint8Array(await content.slice(start, end).arrayBuffer());
   // Heartbeats need a turn of the event loop while a large buffer is hashed.
-  if (typeof content !== "string")
-    return { read: (start, end) => new Promise((done) => setImmediate(done, content.subarray(start, end))) };
-  const handle = await open(content);
-  return {
-    async read(start, end) {
-      const { buffer, bytesRead } = await handle.read(Buffer.allocUnsafe(end - start), 0, end - start, start);
-      return buffer.subarray(0, bytesRead);
-    },
-    close: () => handle.close(),
-  };
+  if (isUint8Array(content)) return new Promise((done) => setImmediate(done, content.subarray(start, end)));
+  const { buffer, bytesRead } = await content.read(Buffer.allocUnsafe(end - start), 0, end - start, start);
+  return buffer.subarray(0, bytesRead);
 }

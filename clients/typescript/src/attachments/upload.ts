@@ -1,6 +1,6 @@
 // Sends files: the inputs of new items, and the results of a claim.
 
-import { createHash, randomUUID } from "node:crypto";
+import { createHash, hash, randomUUID } from "node:crypto";
 import type { CheckedItem } from "../items/items.js";
 import type { Wire } from "../model/wire.js";
 import type { Scope } from "../runtime/bounds.js";
@@ -32,8 +32,9 @@ export async function uploadInputs(
     const sha256 = await digestOf(source, scope);
     const request = requestFor(`/queues/${queue}/uploads`, { sha256 }, source, scope);
     // With the digest in it, the chunks of an interrupted upload cannot be mixed with those of other content.
-    const keyed = callKey === undefined ? randomKey() : derivedKey(callKey, index, source.name, sha256);
-    const { body } = await send<Wire<"Attachment">>({ ...request, ...keyed }, scope);
+    const parts = JSON.stringify([callKey, index, source.name, sha256]);
+    const headers = { "idempotency-key": callKey === undefined ? randomUUID() : hash("sha256", parts) };
+    const { body } = await send<Wire<"Attachment">>({ ...request, headers }, scope);
     (fields.attachments ??= []).push(body.id);
     advance(scope);
   }
@@ -50,21 +51,13 @@ export async function uploadResult(
   return (await send<Wire<"Attachment">>(requestFor(`/jobs/${id}/attachments`, query, source, scope), scope)).body;
 }
 
-function derivedKey(...parts: (string | number)[]): Pick<Request, "headers"> {
-  return { headers: { "idempotency-key": createHash("sha256").update(JSON.stringify(parts)).digest("hex") } };
-}
-
-function randomKey(): Pick<Request, "headers"> {
-  return { headers: { "idempotency-key": randomUUID() } };
-}
-
 async function digestOf(source: MeasuredSource, scope: Scope): Promise<string> {
-  const hash = createHash("sha256");
+  const hasher = createHash("sha256");
   for await (const chunk of chunksOf(source)) {
-    hash.update(chunk);
+    hasher.update(chunk);
     advance(scope);
   }
-  return hash.digest("hex");
+  return hasher.digest("hex");
 }
 
 function requestFor(path: string, query: Query, source: MeasuredSource, scope: Scope): Request {

@@ -6,7 +6,6 @@ import { targetOf } from "../items/batch.js";
 import type { JobDefinition } from "../items/definition.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "../items/enqueued.js";
 import type { Item, JobOptions, WithPayload } from "../items/items.js";
-import type { Fixed } from "../items/schema.js";
 import { refuseUnknown } from "../model/errors.js";
 import type { ChildCounts, Graph, Job, JobRef, LinkedJob, LinkStatus, Retried } from "../model/job.js";
 import { isFinished, JobFailedError, toChildCounts, toJob, toLinkedJob } from "../model/job.js";
@@ -27,7 +26,7 @@ import {
   toSchedule,
 } from "../producing/schedules.js";
 import { Watch } from "../producing/watch.js";
-import { bounded, CALL_OPTIONS, type CallOptions, type Scope } from "../runtime/bounds.js";
+import { bounded, CALL_OPTIONS, type CallOptions } from "../runtime/bounds.js";
 import { guard, type Logger } from "../runtime/logger.js";
 import { checkTable, USUAL_TABLE } from "../transaction/outbox.js";
 import { checkRelay, refuseSharedRelay } from "../transaction/relay.js";
@@ -154,7 +153,7 @@ export class Client {
     const cipher = chooseCipher(this.#hooks.cipher, checkFlag("encrypt", encrypt));
     this.#http = new Http(transport, limitMs("timeout", timeout), guarded, cipher, table);
     const announcer =
-      transport instanceof PrivateTransport && !relay ? new Announcer(this.#http, transport) : undefined;
+      transport instanceof PrivateTransport && !relay ? new Announcer(this.#http, transport.server()) : undefined;
     this.#producer = new Producer(this.#http, checkFlag("wake", wake), this.#hooks.enqueue, announcer);
   }
 
@@ -179,13 +178,13 @@ export class Client {
   /** Adds one job. The result can stand for its id in any other call. */
   enqueue<Input, Result>(
     job: Of<Input, Result>,
-    payload: Fixed<Input>,
+    payload: NoInfer<Input>,
     options?: JobOptions & EnqueueOptions,
   ): Promise<Added<Result>>;
   /** Adds one job in your transaction. */
   enqueue<Input, Result>(
     job: Of<Input, Result>,
-    payload: Fixed<Input>,
+    payload: NoInfer<Input>,
     options: JobOptions & TransactionOptions,
   ): Promise<Added<Result> | Staged>;
   enqueue(
@@ -199,13 +198,13 @@ export class Client {
   /** Adds all items or none, up to 32 MiB in total. */
   enqueueMany<Input, Result>(
     job: Of<Input, Result>,
-    items: Iterable<Item<Fixed<Input>>>,
+    items: Iterable<Item<NoInfer<Input>>>,
     options?: EnqueueOptions,
   ): Promise<Added<Result>[]>;
   /** Adds all items in your transaction. */
   enqueueMany<Input, Result>(
     job: Of<Input, Result>,
-    items: Iterable<Item<Fixed<Input>>>,
+    items: Iterable<Item<NoInfer<Input>>>,
     options: TransactionOptions,
   ): Promise<(Added<Result> | Staged)[]>;
   enqueueMany(
@@ -228,7 +227,7 @@ export class Client {
   async schedule<Input>(
     job: Of<Input>,
     name: string,
-    options: ScheduleOptions & WithPayload<Fixed<Input>>,
+    options: ScheduleOptions & WithPayload<NoInfer<Input>>,
   ): Promise<Schedule> {
     return putSchedule(this.#http, targetOf(job), name, options);
   }
@@ -257,7 +256,7 @@ export class Client {
    */
   async result<Result = unknown>(job: string | JobRef<Result>, options: KeyOptions = {}): Promise<Stored<Result>> {
     refuseUnknown(options, KEY_OPTIONS);
-    return this.#withId(job, options, async (id, headers, scope) => {
+    return withJobId(this.#http, job, options, async (id, headers, scope) => {
       const watch = new Watch(this.#http, jobPath(id), headers);
       for (;;) {
         const found = await watch.next(scope);
@@ -312,7 +311,7 @@ export class Client {
     options: ActionOptions & KeyOptions & { force?: boolean | undefined } = {},
   ): Promise<void> {
     refuseUnknown(options, ["reason", "force", ...KEY_OPTIONS]);
-    await this.#withId(job, options, (id, headers, scope) =>
+    await withJobId(this.#http, job, options, (id, headers, scope) =>
       this.#http.send({ ...action(id, "cancel", options, "force"), headers }, scope),
     );
   }
@@ -350,7 +349,7 @@ export class Client {
     const keyed = { "idempotency-key": keyHeader(options.idempotencyKey ?? randomUUID()) };
     const json = encode("payload", payload);
     this.#http.cipher.refuseLateKeys();
-    await this.#withId(job, options, (id, ofQueue, scope) => {
+    await withJobId(this.#http, job, options, (id, ofQueue, scope) => {
       const headers = { ...keyed, ...ofQueue };
       const body = withMember({ name }, "payload", this.#http.cipher.encrypt("payload", json, id));
       return this.#http.send({ method: "POST", path: `${jobPath(id)}/signal`, headers, body }, scope);
@@ -399,17 +398,6 @@ export class Client {
     yield* paged(
       (paging) => this.#http.call<Wire<"ResultPage">>(get(path, { status, ...paging }), options),
       (raw) => toLinkedJob(raw, (stored) => this.#http.cipher.tryDecrypt(stored)),
-    );
-  }
-
-  #withId<T>(
-    job: string | JobRef,
-    options: KeyOptions,
-    send: (id: string, headers: Request["headers"], scope: Scope) => Promise<T>,
-  ): Promise<T> {
-    const http = this.#http;
-    return bounded(options, http.timeoutMs, (scope) =>
-      withJobId(http, job, options, scope, (id, headers) => send(id, headers, scope)),
     );
   }
 

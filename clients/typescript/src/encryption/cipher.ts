@@ -2,6 +2,7 @@
 
 import { ActaError, DecryptionError } from "../model/errors.js";
 import { checkSize, decode, encode, isRecord } from "../model/json.js";
+import { orElse } from "../model/thrown.js";
 import { brand } from "../runtime/copies.js";
 import type { Key } from "./keys.js";
 import { hasTrueCopies, MEMBER, type Path, pick } from "./readable.js";
@@ -58,11 +59,7 @@ export class Cipher {
 
   /** Leaves an envelope that it cannot open, so that the rest of a job can still be read. */
   tryDecrypt(stored: unknown): unknown {
-    try {
-      return this.decrypt("the value", stored);
-    } catch {
-      return stored;
-    }
+    return isEnvelope(stored) ? orElse(() => this.#open("the value", stored).value, stored) : stored;
   }
 
   #open(what: string, envelope: Record<string, unknown>): { plain: string; value: unknown } {
@@ -82,13 +79,9 @@ export class Cipher {
 
     const plain = key.open(data);
     if (plain === undefined) throw damaged("it has been damaged or tampered with");
-    let value;
-    try {
-      value = decode(plain);
-    } catch {
-      // The parser's own message quotes the text.
-      throw damaged("it does not hold JSON");
-    }
+    // The parser's own message quotes the text.
+    const value = orElse(() => decode(plain), undefined);
+    if (value === undefined) throw damaged("it does not hold JSON");
     if (!hasTrueCopies(envelope, value)) throw damaged("a readable field differs from the encrypted value");
     return { plain, value };
   }

@@ -1,8 +1,8 @@
 // Passes checked items through the `enqueue` hooks, checks what those have made of them, and encrypts them.
 
 import { type Batch, handled, NAMED_ITEM } from "../items/batch.js";
+import { impliesTyped } from "../items/definition.js";
 import { type CheckedItem, checkItem } from "../items/items.js";
-import { impliesTyped } from "../items/typed.js";
 import { refuseUnknown, ValidationError } from "../model/errors.js";
 import { decode } from "../model/json.js";
 import { around, type Enqueue, type Hook } from "./middleware.js";

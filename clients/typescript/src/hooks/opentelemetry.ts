@@ -14,20 +14,15 @@ const REGISTRY = Symbol.for("opentelemetry.js.api.1");
 const SPAN = Symbol.for("OpenTelemetry Context Key SPAN");
 const SUPPRESSED = Symbol.for("OpenTelemetry SDK Context Key SUPPRESS_TRACING");
 
-/** @internal */
 export function registry(): Registry | undefined {
   return (globalThis as Record<symbol, Registry | undefined>)[REGISTRY];
 }
 
-/** @internal */
 export function activeSpan(): Span | undefined {
   return registry()?.context?.active().getValue(SPAN) as Span | undefined;
 }
 
-/**
- * A context with nothing but this span.
- * @internal
- */
+/** A context with nothing but this span. */
 export function contextOf(span: Span | undefined): Context {
   return toContext({ [SPAN]: span });
 }
@@ -40,10 +35,7 @@ function toContext(values: Record<symbol, unknown>): Context {
   };
 }
 
-/**
- * Stands for a span of another process.
- * @internal
- */
+/** Stands for a span of another process. */
 export function remoteSpan(context: SpanContext): Span {
   const ignore = () => span;
   const span: Span = {
@@ -62,16 +54,12 @@ export function remoteSpan(context: SpanContext): Span {
   return span;
 }
 
-/** @internal */
 export function inSpan<T>(span: Span, work: () => T): T {
   const manager = registry()?.context;
   return manager ? manager.with(contextOf(span), work) : work();
 }
 
-/**
- * Like `inSpan`, but it keeps the rest of the active context, such as baggage.
- * @internal
- */
+/** Like `inSpan`, but it keeps the rest of the active context, such as baggage. */
 export function inChildSpan<T>(span: Span, work: () => T): T {
   return withValue(SPAN, span, work);
 }

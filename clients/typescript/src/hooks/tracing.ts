@@ -30,12 +30,10 @@ export async function flushSpans(): Promise<void> {
   await registry()?.trace?.getDelegate?.().forceFlush?.();
 }
 
-/** @internal */
 export function tracer(scope: string): Tracer | undefined {
   return registry()?.trace?.getTracer(scope, VERSION);
 }
 
-/** @internal */
 export function markFailed(span: Span, type: string, message: string): void {
   span.setAttribute("error.type", type);
   span.setStatus({ code: ERROR, message });
@@ -54,10 +52,7 @@ const TRACING = hooksOf("the built-in middleware", [
   },
 ]);
 
-/**
- * Puts tracing outermost, if the application has a tracer by now.
- * @internal
- */
+/** Puts tracing outermost, if the application has a tracer by now. */
 export function withTracing(hooks: Hooks): Hooks {
   if (!registry()?.trace) return hooks;
   const handle = [...TRACING.handle, ...hooks.handle];

@@ -4,11 +4,10 @@ import type { Cipher } from "../encryption/cipher.js";
 import { refuseUnknown, ValidationError } from "../model/errors.js";
 import { decode } from "../model/json.js";
 import { qualify } from "../model/names.js";
-import { checkDefinition, type JobDefinition } from "./definition.js";
+import { impliesTyped, isDefinition, type JobDefinition } from "./definition.js";
 import { type CheckedItem, checkItem, JOB_OPTIONS, type NamedItem } from "./items.js";
 import { inheritedMetadata } from "./metadata.js";
 import { isThenable, validate } from "./schema.js";
-import { impliesTyped } from "./typed.js";
 
 /** Where jobs go. */
 export interface Target {
@@ -19,8 +18,8 @@ export interface Target {
 }
 
 export function targetOf(definition: JobDefinition): Target {
-  const { queue, givenQueue } = checkDefinition(definition);
-  return { queue, givenQueue, definition };
+  if (isDefinition(definition)) return { queue: definition.queue, givenQueue: definition.givenQueue, definition };
+  throw new ValidationError("expected a definition from defineJob; for a job without one, use client.queue(NAME)");
 }
 
 export function targetNamed(givenQueue: string): Target {

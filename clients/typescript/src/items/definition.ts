@@ -105,7 +105,17 @@ export function definitionOf(job: unknown): JobDefinition | undefined {
   return (Object(job) as { [DEFINITION]?: JobDefinition })[DEFINITION];
 }
 
-export function checkDefinition(definition: JobDefinition): JobDefinition {
-  if (isDefinition(definition)) return definition;
-  throw new ValidationError("expected a definition from defineJob; for a job without one, use client.queue(NAME)");
+interface Retries {
+  maxAttempts?: number | null | undefined;
+  retryable?: boolean | null | undefined;
+}
+
+export function allowsNoRetry({ maxAttempts, retryable }: Retries): boolean {
+  return maxAttempts === 1 || retryable === false;
+}
+
+/** A job is `typed` if a schema has accepted it, or the caller allows retries that its definition does not. */
+export function impliesTyped(definition: JobDefinition | undefined, job: Retries): boolean {
+  if (!definition) return false;
+  return definition.schema !== undefined || (allowsNoRetry(definition.defaults) && !allowsNoRetry(job));
 }

@@ -232,10 +232,6 @@ export function checkItem(
   };
 }
 
-export function hasRelativeTime({ fields }: CheckedItem): boolean {
-  return typeof fields.runAt === "number" || typeof fields.expiresAt === "number";
-}
-
 /** The fields with their times as text. Only HTTP takes durations for times; the others need `nowMs`. */
 export function formatFields(fields: Fields, nowMs?: number): Wire<"NewItem"> {
   const format = (time: Moment | undefined) => (time === undefined ? undefined : formatMoment(time, nowMs));

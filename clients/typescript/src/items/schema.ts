@@ -19,9 +19,6 @@ interface SchemaIssue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
-/** Keeps an argument from widening the type that a definition gives. `NoInfer` does the same from TypeScript 5.4. */
-export type Fixed<T> = [T][T extends unknown ? 0 : never];
-
 const MAX_ISSUES = 100;
 const MAX_QUOTED_ISSUES = 5;
 const WITHHELD = "its issues are left out because it is encrypted, so run its schema on it to see them";

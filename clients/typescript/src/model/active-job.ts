@@ -6,7 +6,6 @@ import type { NewAttachment } from "../attachments/source.js";
 import type { JobDefinition } from "../items/definition.js";
 import type { Item, NamedItem, RunOptions } from "../items/items.js";
 import type { Metadata } from "../items/metadata.js";
-import type { Fixed } from "../items/schema.js";
 import type { CallOptions } from "../runtime/bounds.js";
 import type { Connection } from "../transaction/connection.js";
 import type { ChildCounts, FinalFailure, LinkedJob, LinkStatus } from "./job.js";
@@ -270,7 +269,7 @@ export interface ActiveJob<Payload = unknown> {
   spawn<Input>(
     step: string,
     job: JobDefinition<Input, unknown, unknown>,
-    items: Iterable<Item<Fixed<Input>>>,
+    items: Iterable<Item<NoInfer<Input>>>,
     options?: SpawnOptions,
   ): Promise<Spawned>;
   /** The same without a definition. `queue` is by default this job's, or in an on-failure handler the failed job's. */

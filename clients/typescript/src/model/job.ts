@@ -176,12 +176,6 @@ export function toLinkedJob(raw: Wire<"JobResult">, decrypt: (stored: unknown) =
 
 export function toChildCounts(raw?: Wire<"ChildCounts">): ChildCounts {
   const { unfinished = 0, succeeded = 0, failed = 0, cancelled = 0, missing = 0 } = raw ?? {};
-  return {
-    unfinished,
-    succeeded,
-    failed,
-    cancelled,
-    missing,
-    total: unfinished + succeeded + failed + cancelled + missing,
-  };
+  const total = unfinished + succeeded + failed + cancelled + missing;
+  return { unfinished, succeeded, failed, cancelled, missing, total };
 }

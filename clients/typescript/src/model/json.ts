@@ -115,7 +115,7 @@ function tagOf(value: object): string {
 }
 
 /** This does not compare with `Object.prototype`, because test runners have several. */
-function isInstance(value: object): boolean {
+export function isInstance(value: object): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype !== null && Object.getPrototypeOf(prototype) !== null;
 }

@@ -19,6 +19,15 @@ export function isPeeking(): boolean {
   return peeks > 0;
 }
 
+/** The result of `work`, or `otherwise` if it throws. Even a look at an error may, because its getters can. */
+export function orElse<T>(work: () => T, otherwise: T): T {
+  try {
+    return work();
+  } catch {
+    return otherwise;
+  }
+}
+
 /** The message of whatever was thrown. */
 export function messageOf(error: unknown): string {
   try {
@@ -41,12 +50,8 @@ export function nameOf(error: unknown): string {
 /** The stacks of an error and its causes. Other properties are left out: those of HTTP clients hold credentials. */
 export function traceOf(error: unknown): string {
   const stackOf = (cause: unknown) => {
-    try {
-      const stack = peek(() => (Object(cause) as { stack?: unknown }).stack);
-      return typeof stack === "string" ? stack : messageOf(cause);
-    } catch {
-      return messageOf(cause);
-    }
+    const stack = peek(() => orElse(() => (Object(cause) as { stack?: unknown }).stack, undefined));
+    return typeof stack === "string" ? stack : messageOf(cause);
   };
   return causesOf(error).map(stackOf).join(CAUSED_BY);
 }
@@ -54,37 +59,24 @@ export function traceOf(error: unknown): string {
 /** The error, followed by its causes. */
 export function causesOf(error: unknown): unknown[] {
   const causes = [error];
-  try {
-    while (causes.length < MAX_CAUSES) {
-      const cause = peek(() => (causes.at(-1) as Error | null | undefined)?.cause);
-      if (cause === undefined) break;
-      causes.push(cause);
-    }
-  } catch {
-    // Anything can be thrown, including an object whose getters throw.
+  while (causes.length < MAX_CAUSES) {
+    const cause = peek(() => orElse(() => (causes.at(-1) as Error | null | undefined)?.cause, undefined));
+    if (cause === undefined) break;
+    causes.push(cause);
   }
   return causes;
 }
 
 /** Whether the error or one of its causes matches. */
 export function hasCause(error: unknown, matches: (cause: unknown) => boolean): boolean {
-  try {
-    return causesOf(error).some(matches);
-  } catch {
-    return false;
-  }
+  return orElse(() => causesOf(error).some(matches), false);
 }
 
 /** What is safe to print of an error, and to send to another process. */
 export type Summary = Record<"name" | "message" | "stack", string>;
 
 export function summarize(error: unknown): Summary {
-  const texts = { message: messageOf(error), stack: traceOf(error) };
-  try {
-    return { name: nameOf(error), ...texts };
-  } catch {
-    return { name: "Error", ...texts };
-  }
+  return { name: orElse(() => nameOf(error), "Error"), message: messageOf(error), stack: traceOf(error) };
 }
 
 export function revive({ name, message, stack }: Summary): Error {

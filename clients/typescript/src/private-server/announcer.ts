@@ -3,10 +3,10 @@
 import { untraced } from "../hooks/opentelemetry.js";
 import { ApiError } from "../model/errors.js";
 import { messageOf } from "../model/thrown.js";
-import { startTimer } from "../model/time.js";
+import { within } from "../runtime/bounds.js";
 import { performance } from "../runtime/timers.js";
 import type { Http, Request } from "../transport/http.js";
-import type { PrivateTransport } from "./transport.js";
+import type { PrivateServer } from "./server.js";
 
 // An outbox must work while the ledger is away, or is locked by the caller's own transaction.
 const WAIT_MS = 2000;
@@ -23,7 +23,7 @@ export class Announcer {
 
   constructor(
     private readonly http: Http,
-    private readonly transport: PrivateTransport,
+    private readonly server: PrivateServer,
   ) {}
 
   /** Call it before a write, so that a client whose ledger is gone leaves no row for another ledger. */
@@ -53,8 +53,8 @@ export class Announcer {
     this.#isDue.set(body, () => false);
     const answered = this.#send(body, path, table);
     // After a synchronous transaction, the program may exit before the request is sent.
-    this.transport.tell(JSON.stringify({ path, table, ledger: this.http.ledger }));
-    const waited = new Promise<void>((resolve) => void answered.then(startTimer(WAIT_MS, resolve)).then(resolve));
+    this.server.tell(JSON.stringify({ path, table, ledger: this.http.ledger }));
+    const waited = within(WAIT_MS, answered);
     this.#settled = this.#settled.then(() => waited);
   }
 
@@ -63,8 +63,8 @@ export class Announcer {
     try {
       await untraced(() => this.http.call(request, { timeout: TIMEOUT_MS }));
       this.#refusal = undefined;
-      const told = this.transport.address();
-      this.#isDue.set(body, () => !told || this.transport.address() !== told);
+      const told = this.server.address();
+      this.#isDue.set(body, () => !told || this.server.address() !== told);
     } catch (error) {
       if (error instanceof ApiError && error.code === "other-ledger") this.#refusal = { error, path, table };
       const dueAtMs = performance.now() + PAUSE_AFTER_FAILURE_MS;

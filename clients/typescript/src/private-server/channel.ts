@@ -1,6 +1,6 @@
 // One connection to a private server, which carries all calls of a thread at once. It connects when a call needs it.
 
-import type { Socket } from "node:net";
+import { connect, type Socket } from "node:net";
 import { ActaError, UnavailableError } from "../model/errors.js";
 import { onAbort, type Signal } from "../runtime/bounds.js";
 import { clearInterval, nextTick, setInterval } from "../runtime/timers.js";
@@ -12,9 +12,8 @@ import {
   type RawResponse,
   tryMsOf,
 } from "../transport/transport.js";
-import { connect, NO_UPGRADE } from "./connection.js";
 import { outsideCalls } from "./context.js";
-import { callFrame, cancelFrame } from "./frames.js";
+import { AnswerReader, callFrame, cancelFrame } from "./frames.js";
 
 /** What only the thread that has started the child knows. */
 export interface Owner {
@@ -44,6 +43,9 @@ const HUNG_AFTER_MS = PING_AFTER_MS + 10_000;
 const PING_NUMBER = 0;
 // The frames of one tick are joined up to this length. All of them might not fit into one string.
 const MAX_WRITE_CHARACTERS = 1024 * 1024;
+const BUFFER_BYTES = 64 * 1024;
+// The cause of a failure if the server is there, and knows no channel.
+const NO_UPGRADE = "no upgrade";
 
 export class Channel {
   readonly #address: Address;
@@ -71,7 +73,7 @@ export class Channel {
   call(exchange: Exchange, signal: Signal): Promise<RawResponse | NoResponse> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
-      const socket = (this.#socket ??= this.#connect());
+      const socket = (this.#socket ??= outsideCalls(() => this.#connect()));
       this.#ticker ??= outsideCalls(() => setInterval(() => this.#tick(), TICK_MS).unref());
       this.#closesWhenIdle = false;
       this.#silentMs ??= 0;
@@ -98,24 +100,48 @@ export class Channel {
     if (this.#calls.size === 0) this.#disconnect();
   }
 
+  /** Asks for the upgrade from HTTP, and then reads answers. */
   #connect(): Socket {
-    return outsideCalls(() =>
-      connect(this.#address, {
-        onOpen: () => {
-          this.#isOpen = true;
-          this.#flush();
-        },
-        onBytes: () => (this.#silentMs = undefined),
-        onAnswer: (number, response) => {
-          // An answer may cross its cancel.
-          const call = this.#calls.get(number);
-          if (!call) return;
-          this.#remove(call);
-          call.resolve(response);
-        },
-        onLost: (cause) => this.#failAll(cause),
-      }),
-    );
+    const { hostname, port, host } = new URL(this.#address.url);
+    const reader = new AnswerReader((number, response) => this.#answer(number, response));
+    // Nothing follows the response's head, because no call is sent before it has come.
+    let head = "";
+    // `onread` bypasses the socket's stream, and its allocation for each chunk.
+    const buffer = Buffer.allocUnsafe(BUFFER_BYTES);
+    const callback = (length: number) => {
+      this.#silentMs = undefined;
+      try {
+        if (this.#isOpen) reader.read(buffer.subarray(0, length));
+        else this.#readHead((head += buffer.toString("latin1", 0, length)));
+      } catch {
+        this.#failAll("an answer cannot be read");
+      }
+      return true;
+    };
+    const socket = connect({ host: hostname, port: Number(port), noDelay: true, onread: { buffer, callback } });
+    socket.on("error", ({ code = "connection failed" }: NodeJS.ErrnoException) => this.#failAll(code));
+    socket.on("end", () => this.#failAll("the connection was closed"));
+    const headers = `Authorization: Bearer ${this.#address.token}\r\nConnection: upgrade\r\nUpgrade: acta-channel`;
+    socket.write(`GET /private/channel HTTP/1.1\r\nHost: ${host}\r\n${headers}\r\n\r\n`);
+    return socket;
+  }
+
+  #readHead(head: string): void {
+    if (!head.includes("\r\n\r\n")) return;
+    const status = /^HTTP\/1\.1 (\d+)/.exec(head)?.[1];
+    // The child may have died just now, and another program may have its port.
+    if (status === undefined || status === "401") return this.#failAll("another program has its port");
+    if (status !== "101") return this.#failAll(NO_UPGRADE);
+    this.#isOpen = true;
+    this.#flush();
+  }
+
+  #answer(number: number, response: RawResponse): void {
+    // An answer may cross its cancel.
+    const call = this.#calls.get(number);
+    if (!call) return;
+    this.#remove(call);
+    call.resolve(response);
   }
 
   /** No call is written before the server has accepted the channel, so a failure until then leaves no doubt. */

@@ -1,7 +1,7 @@
 // The way from one thread to a private server that is running.
 
 import { HttpTransport } from "../transport/http-transport.js";
-import type { Address, Transport } from "../transport/transport.js";
+import type { Address, Result, Try } from "../transport/transport.js";
 import { Channel, type Owner, PING } from "./channel.js";
 
 /** Calls take the channel. Files take HTTP, on connections of their own, so that they hold up nothing. */
@@ -18,7 +18,7 @@ export class ChildTransport extends HttpTransport {
     this.#channel.close();
   }
 
-  override exchange(...all: Parameters<Transport["exchange"]>): ReturnType<Transport["exchange"]> {
+  override exchange(...all: Try): Result {
     const [exchange, signal] = all;
     const isFile = Boolean(exchange.upload ?? exchange.receive);
     if (!isFile && !exchange.unrepeatable) return this.#channel.call(exchange, signal);

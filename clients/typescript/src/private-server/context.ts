@@ -1,8 +1,4 @@
-import { AsyncResource } from "node:async_hooks";
-
-const empty = new AsyncResource("acta.private-server");
+import { AsyncLocalStorage } from "node:async_hooks";
 
 /** For what outlives the call that creates it, and must not keep that call's `AsyncLocalStorage` values in memory. */
-export function outsideCalls<T>(create: () => T): T {
-  return empty.runInAsyncScope(create);
-}
+export const outsideCalls = AsyncLocalStorage.snapshot();

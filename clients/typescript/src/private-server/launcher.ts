@@ -1,8 +1,9 @@
 // Runs `orchestrator` as a child that ends with this process, for a private server and for the test kit.
 
+import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
-import { messageOf } from "../model/thrown.js";
+import { messageOf, orElse } from "../model/thrown.js";
 import type { Binary } from "./binary.js";
 import { type Started, startProcess } from "./process.js";
 
@@ -35,11 +36,6 @@ export interface Ended {
 export interface StartFailure {
   message: string;
   isLasting: boolean;
-}
-
-interface Handle {
-  ref(): void;
-  unref(): void;
 }
 
 const KEPT_CHARACTERS = 4000;
@@ -152,18 +148,14 @@ export class Launched {
     else if (line.trim()) this.#options.onWarning?.(line);
   }
 
-  #handles(): Handle[] {
+  #handles(): Pick<Socket, "ref" | "unref">[] {
     const child = this.#process?.child;
-    return child ? ([child, ...child.stdio.filter(Boolean)] as unknown as Handle[]) : [];
+    return child ? ([child, ...child.stdio.filter(Boolean)] as unknown as Socket[]) : [];
   }
 }
 
 /** The members of a JSON object that are strings. Any other line has none. */
 function stringsIn(line: string): Partial<Record<string, string>> {
-  try {
-    const members = Object.entries(JSON.parse(line) as Record<string, unknown>);
-    return Object.fromEntries(members.filter((member): member is [string, string] => typeof member[1] === "string"));
-  } catch {
-    return {};
-  }
+  const members = orElse(() => Object.entries(JSON.parse(line) as Record<string, unknown>), []);
+  return Object.fromEntries(members.filter((member): member is [string, string] => typeof member[1] === "string"));
 }

@@ -5,7 +5,7 @@ import { existsSync } from "node:fs";
 import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { isMainThread } from "node:worker_threads";
-import { orElse } from "../runtime/sign-files.js";
+import { orElse } from "../model/thrown.js";
 
 export interface Started {
   /** It has the binary's output, and emits `error` and `close`. */

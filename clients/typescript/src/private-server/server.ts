@@ -10,7 +10,7 @@ import { type Binary, findBinary } from "./binary.js";
 import type { Owner } from "./channel.js";
 import { ChildTransport } from "./child-transport.js";
 import { outsideCalls } from "./context.js";
-import { type Ended, Launched, type LaunchOptions, type StartFailure } from "./launcher.js";
+import { Launched, type LaunchOptions, type StartFailure } from "./launcher.js";
 import { type Lender, lenders } from "./loan.js";
 import { MARK, MARK_VARIABLE } from "./mark.js";
 import { connectAsPg, type Connecting } from "./tls.js";
@@ -57,9 +57,8 @@ export class PrivateServer {
 
   static of(url: string, outboxes: Outbox[]): PrivateServer {
     const folder = process.cwd();
-    const key = [keyOf(url, folder), ...outboxes.map(({ source, table }) => `${keyOf(source, folder)} ${table}`)].join(
-      "\n",
-    );
+    const relayed = outboxes.map(({ source, table }) => `${keyOf(source, folder)} ${table}`);
+    const key = [keyOf(url, folder), ...relayed].join("\n");
     const known = registry.servers.get(key)?.deref();
     if (known) return known;
     for (const [each, server] of registry.servers) if (!server.deref()) registry.servers.delete(each);
@@ -81,7 +80,7 @@ export class PrivateServer {
     return keyOf(this.#url, this.#folder);
   }
 
-  /** That of the child, unless none is running. */
+  /** That of the child, unless none is running. Each replacement has a new object. */
   address(): Address | undefined {
     return this.#address;
   }
@@ -125,11 +124,11 @@ export class PrivateServer {
     registry.unused.unregister(this);
     registry.unused.register(this, child, this);
     const started = await awaitStart(child);
-    if ("why" in started) return explain(binary, started);
-    this.#moveTo(
-      { url: started.url, token: started.token ?? "", ca: undefined, isPrivate: true },
-      ownerOf(child, binary),
-    );
+    if ("why" in started) {
+      const reason = started.kind === "usage" ? tooOld(binary) : started.why;
+      return { message: `the private server did not start: ${reason}`, isLasting: started.kind !== "other" };
+    }
+    this.#moveTo({ url: started.url, token: started.token ?? "", isPrivate: true }, ownerOf(child, binary));
     return undefined;
   }
 
@@ -170,9 +169,4 @@ function ownerOf(child: Launched, binary: Binary): Owner {
 
 function tooOld({ path, advice }: Binary): string {
   return `${path} is of an earlier release than this client; ${advice}`;
-}
-
-function explain(binary: Binary, { kind, why }: Ended): StartFailure {
-  const reason = kind === "usage" ? tooOld(binary) : why;
-  return { message: `the private server did not start: ${reason}`, isLasting: kind !== "other" };
 }

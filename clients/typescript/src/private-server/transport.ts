@@ -1,10 +1,9 @@
 // Sends a client's requests to its private server, which the first request starts.
 
 import { ActaError, UnavailableError } from "../model/errors.js";
-import { startTimer } from "../model/time.js";
-import { onAbort, type Signal } from "../runtime/bounds.js";
+import { type Signal, within } from "../runtime/bounds.js";
 import type { Logger } from "../runtime/logger.js";
-import { type Address, type NoResponse, PRIVATE_HOST, type Transport, TRY_MS } from "../transport/transport.js";
+import { type Address, PRIVATE_HOST, type Result, type Transport, type Try, TRY_MS } from "../transport/transport.js";
 import type { StartFailure } from "./launcher.js";
 import { type Outbox, PrivateServer } from "./server.js";
 
@@ -32,28 +31,14 @@ export class PrivateTransport implements Transport {
     return ledger;
   }
 
-  /** Names the server in an isolated handler's process. */
-  key(): string {
-    return this.#server.key();
-  }
-
-  /** That of the private server, unless none is running. Each replacement has a new object. */
-  address(): Address | undefined {
-    return this.#server.address();
+  server(): PrivateServer {
+    return this.#server;
   }
 
   followAddress(listener: (address: Address | undefined) => void): () => void {
     this.#server.listeners.add(listener);
     listener(this.#server.address());
     return () => void this.#server.listeners.delete(listener);
-  }
-
-  start(): Promise<StartFailure | undefined> {
-    return this.#server.start();
-  }
-
-  tell(line: string): void {
-    this.#server.tell(line);
   }
 
   redact(text: string): string {
@@ -67,14 +52,14 @@ export class PrivateTransport implements Transport {
     if (this.#server.openClients === 0) this.#server.transport()?.close();
   }
 
-  exchange(...all: Parameters<Transport["exchange"]>): ReturnType<Transport["exchange"]> {
+  exchange(...all: Try): Result {
     this.#server.noteUse(this.#logger);
     if (!this.#isOpen) this.#server.openClients++;
     this.#isOpen = true;
     return this.#send(...all);
   }
 
-  #send(...[exchange, signal, onLookup]: Parameters<Transport["exchange"]>): ReturnType<Transport["exchange"]> {
+  #send(...[exchange, signal, onLookup]: Try): Result {
     const child = this.#server.transport();
     if (child) {
       const result = child.exchange(exchange, signal, onLookup);
@@ -82,32 +67,18 @@ export class PrivateTransport implements Transport {
       if (this.#server.openClients === 0) child.close();
       return result;
     }
-    return this.#awaitStart(signal, exchange.tryMs ?? TRY_MS).then((failure) =>
-      failure ? toNoResponse(failure) : this.#send(exchange, signal, onLookup),
-    );
+    return this.#awaitStart(signal, exchange.tryMs ?? TRY_MS).then((failure) => {
+      if (!failure) return this.#send(exchange, signal, onLookup);
+      const { message, isLasting } = failure;
+      return { error: isLasting ? new ActaError(message) : new UnavailableError(message), why: "unsent" };
+    });
   }
 
   /** The child does not keep the process alive. This wait's timer does. */
-  #awaitStart(signal: Signal, limitMs: number): Promise<StartFailure | undefined> {
-    return new Promise((resolve, reject) => {
-      signal.throwIfAborted();
-      const finish = () => {
-        cancel();
-        forget();
-      };
-      const cancel = startTimer(limitMs, () => {
-        finish();
-        resolve(TOO_SLOW);
-      });
-      const forget = onAbort(signal, () => {
-        finish();
-        reject(signal.reason as Error);
-      });
-      this.start().finally(finish).then(resolve, reject);
-    });
+  async #awaitStart(signal: Signal, limitMs: number): Promise<StartFailure | undefined> {
+    signal.throwIfAborted();
+    const started = this.#server.start().then((failure) => ({ failure }));
+    const result = await within(limitMs, started, signal);
+    return result ? result.failure : TOO_SLOW;
   }
-}
-
-function toNoResponse({ message, isLasting }: StartFailure): NoResponse {
-  return { error: isLasting ? new ActaError(message) : new UnavailableError(message), why: "unsent" };
 }

@@ -1,16 +1,12 @@
 // Recognises the URLs of databases.
 
-function isFileUrl(url: string): boolean {
-  return /^(sqlite|file):/.test(url);
-}
-
 /** SQLAlchemy's URLs also name a driver. */
 export function isPostgresUrl(url: string): boolean {
   return /^postgres(ql)?(\+\w+)?:/.test(url);
 }
 
 export function isDatabaseUrl(url: string): boolean {
-  return isFileUrl(url) || isPostgresUrl(url);
+  return /^(sqlite|file):/.test(url) || isPostgresUrl(url);
 }
 
 /** Names a client's ledger in a message. A database's URL may hold a password. */

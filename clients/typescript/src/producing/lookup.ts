@@ -5,7 +5,7 @@ import { ApiError, ValidationError } from "../model/errors.js";
 import type { JobRef } from "../model/job.js";
 import { bareNamesHeader, idOf, isId, isLabel, qualify } from "../model/names.js";
 import type { Wire } from "../model/wire.js";
-import { CALL_OPTIONS, type CallOptions, type Scope } from "../runtime/bounds.js";
+import { bounded, CALL_OPTIONS, type CallOptions, type Scope } from "../runtime/bounds.js";
 import { get, type Http, type Request } from "../transport/http.js";
 
 /**
@@ -21,6 +21,8 @@ export interface KeyOptions extends CallOptions {
 
 export const KEY_OPTIONS = ["queue", ...CALL_OPTIONS];
 
+type SendById<T> = (id: string, headers: Request["headers"], scope: Scope) => Promise<T>;
+
 const isNotFound = (error: unknown): error is ApiError => error instanceof ApiError && error.code === "not-found";
 
 /**
@@ -28,34 +30,30 @@ const isNotFound = (error: unknown): error is ApiError => error instanceof ApiEr
  * `headers` make the server refuse a job of another queue.
  * @internal
  */
-export async function withJobId<T>(
-  http: Http,
-  job: string | JobRef,
-  options: KeyOptions,
-  scope: Scope,
-  send: (id: string, headers: Request["headers"]) => Promise<T>,
-): Promise<T> {
-  const definition = definitionOf(job);
-  const queue = options.queue === undefined ? definition?.queue : qualify(options.queue);
-  const key = typeof job === "string" ? job : definition && job.id;
-  const bareNames = bareNamesHeader(options.queue ?? definition?.givenQueue);
-  const headers = queue === undefined ? undefined : { "acta-queue": queue, ...bareNames };
-  if (!isLabel(key)) return send(idOf(job), headers);
+export function withJobId<T>(http: Http, job: string | JobRef, options: KeyOptions, send: SendById<T>): Promise<T> {
+  return bounded(options, http.timeoutMs, async (scope) => {
+    const definition = definitionOf(job);
+    const queue = options.queue === undefined ? definition?.queue : qualify(options.queue);
+    const key = typeof job === "string" ? job : definition && job.id;
+    const bareNames = bareNamesHeader(options.queue ?? definition?.givenQueue);
+    const headers = queue === undefined ? undefined : { "acta-queue": queue, ...bareNames };
+    if (!isLabel(key)) return send(idOf(job), headers, scope);
 
-  const lookUp = async (missing: Error) => {
-    try {
-      const request = { ...get("/lookup", { key, queue, name: definition?.name }), headers: bareNames };
-      return (await http.send<Wire<"LookedUp">>(request, scope)).body.id;
-    } catch (error) {
-      throw isNotFound(error) ? missing : error;
+    const lookUp = async (missing: Error) => {
+      try {
+        const request = { ...get("/lookup", { key, queue, name: definition?.name }), headers: bareNames };
+        return (await http.send<Wire<"LookedUp">>(request, scope)).body.id;
+      } catch (error) {
+        throw isNotFound(error) ? missing : error;
+      }
+    };
+    if (!isId(key)) {
+      const missing = new ValidationError(`no job has the key ${JSON.stringify(key)}, and it is not a job's id`);
+      return send(await lookUp(missing), headers, scope);
     }
-  };
-  if (!isId(key)) {
-    const missing = new ValidationError(`no job has the key ${JSON.stringify(key)}, and it is not a job's id`);
-    return send(await lookUp(missing), headers);
-  }
-  return send(key, headers).catch(async (error: unknown) => {
-    if (!isNotFound(error)) throw error;
-    return send(await lookUp(error), headers);
+    return send(key, headers, scope).catch(async (error: unknown) => {
+      if (!isNotFound(error)) throw error;
+      return send(await lookUp(error), headers, scope);
+    });
   });
 }

@@ -48,10 +48,8 @@ export class Producer {
       for (const [name, value] of Object.entries(options)) if (!OPTIONS.includes(name)) item[name] = value;
       return prepare(this.http.cipher, target, [item], 1, true);
     });
-    return this.#announced(
-      results.then(([result]) => result as Added | Staged),
-      options,
-    );
+    const first = results.then(([result]) => result as Added | Staged);
+    return this.#announced(first, options);
   }
 
   many(target: Target, items: Iterable<NamedItem>, options: Options): Promise<(Added | Staged)[]> {
@@ -77,17 +75,7 @@ export class Producer {
     }
     const connection = (options as Options | null)?.connection;
     const database = connection === undefined ? undefined : adapt(connection);
-    return database?.maybeSynchronous
-      ? this.#stageAtOnce(database, queue, makeBatch(), options)
-      : this.#write(database, queue, makeBatch, options);
-  }
-
-  #write(
-    database: Database | undefined,
-    queue: string,
-    makeBatch: () => Batch,
-    options: Options,
-  ): Promise<(Added | Staged)[]> {
+    if (database?.maybeSynchronous) return this.#stageAtOnce(database, queue, makeBatch(), options);
     return bounded(options, this.http.timeoutMs, async (scope) => {
       const batch = makeBatch();
       const wake = checkFlag("wake", options.wake ?? this.wake);

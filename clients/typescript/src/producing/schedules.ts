@@ -2,9 +2,9 @@
 
 import type { Cipher } from "../encryption/cipher.js";
 import { handled, type Target, validateStored } from "../items/batch.js";
+import { impliesTyped } from "../items/definition.js";
 import { checkOptions, RUN_OPTIONS, type RunOptions } from "../items/items.js";
 import { mergeMetadata } from "../items/metadata.js";
-import { impliesTyped } from "../items/typed.js";
 import { refuseUnknown, ValidationError } from "../model/errors.js";
 import { encode, withMember } from "../model/json.js";
 import { bareNamesHeader, checkName, qualify } from "../model/names.js";

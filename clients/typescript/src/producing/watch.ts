@@ -11,7 +11,6 @@ const LONG_POLL_MS = 20_000;
 const FIRST_PAUSE_MS = 10;
 const MAX_PAUSE_MS = 1000;
 
-/** @internal */
 export class Watch {
   /** The version of the job that the server sent last. It holds the next request until the job has another. */
   #version: string | undefined;

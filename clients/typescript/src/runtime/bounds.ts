@@ -61,12 +61,11 @@ const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 
 /** A signal gets one real listener, because Node.js searches all its listeners to add or remove one. */
 function listenersOf(signal: AbortSignal): Set<() => void> {
-  const all = listeners.get(signal) ?? new Set();
-  if (!listeners.has(signal)) {
-    listeners.set(signal, all);
+  return listeners.getOrInsertComputed(signal, () => {
+    const all = new Set<() => void>();
     signal.addEventListener("abort", () => all.forEach((each) => each()), { once: true });
-  }
-  return all;
+    return all;
+  });
 }
 
 /** Calls `listener` when the signal is aborted, and returns a function that removes it. */
@@ -82,19 +81,19 @@ export function checkSignal(signal: AbortSignal | undefined): void {
   }
 }
 
+/** Waits for `work`, but resolves with nothing after `delayMs`, and rejects with the signal's reason. */
+export async function within<T>(delayMs: number, work: Promise<T>, signal?: Signal): Promise<T | void> {
+  signal?.throwIfAborted();
+  const { promise, resolve, reject } = Promise.withResolvers<T | void>();
+  const cancel = startTimer(delayMs, resolve);
+  const forget = signal && onAbort(signal, () => reject(signal.reason));
+  work.then(resolve, reject);
+  return promise.finally(cancel).finally(forget);
+}
+
 /** Waits, or rejects with the signal's reason. */
 export function pause(delayMs: number, signal: Signal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    signal.throwIfAborted();
-    const cancel = startTimer(delayMs, () => {
-      forget();
-      resolve();
-    });
-    const forget = onAbort(signal, () => {
-      cancel();
-      reject(signal.reason as Error);
-    });
-  });
+  return within(delayMs, new Promise<void>(() => undefined), signal);
 }
 
 /** `lateMs` is how long after its time the call's timer has run. */

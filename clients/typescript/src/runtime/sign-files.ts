@@ -1,23 +1,15 @@
 // Signs of life: files that only the kernel keeps alive for a process. Workers and servers in all languages put theirs
-// into the same folders.
+// into the same folders. A sign that is missing or unreadable proves nothing, so an error about one gives a default.
 
 import fs from "node:fs";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { orElse } from "../model/thrown.js";
 
 export const IS_WINDOWS = process.platform === "win32";
 // Node.js has no names for libuv's flag on Windows, and for `O_EXLOCK` on macOS and the BSDs.
 export const EXCLUSIVE = IS_WINDOWS ? 0x10000000 : 0x20 | fs.constants.O_NONBLOCK;
-
-/** A sign that is missing or unreadable proves nothing, so no error about one is worth more than a default. */
-export function orElse<T>(work: () => T, otherwise: T): T {
-  try {
-    return work();
-  } catch {
-    return otherwise;
-  }
-}
 
 /** Docker keeps `/tmp` when it restarts a container, and Kubernetes keeps `/dev/shm`. */
 export function signFolders(): string[] {

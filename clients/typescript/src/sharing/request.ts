@@ -4,8 +4,7 @@ import { untraced } from "../hooks/opentelemetry.js";
 import { type ActaError, ApiError, UnavailableError } from "../model/errors.js";
 import { newEnqueueKey } from "../model/names.js";
 import { messageOf } from "../model/thrown.js";
-import { startTimer } from "../model/time.js";
-import { CallSignal, onAbort, type Scope } from "../runtime/bounds.js";
+import { CallSignal, onAbort, type Scope, within } from "../runtime/bounds.js";
 import { isRefusal } from "../transport/http.js";
 import type { Caller, Post } from "./caller.js";
 
@@ -89,20 +88,11 @@ export class SharedRequest {
     for (const caller of this.callers) {
       const request = caller.sendAlone(this.post);
       requests.push(request);
-      if (keepsOrder && slowCalls < MAX_SLOW_CALLS && !(await endsWithin(MAX_WAIT_IN_LANE_MS, request))) slowCalls++;
+      const ended = request.then(() => true);
+      if (keepsOrder && slowCalls < MAX_SLOW_CALLS && !(await within(MAX_WAIT_IN_LANE_MS, ended))) slowCalls++;
     }
     await Promise.all(requests);
   }
-}
-
-function endsWithin(delayMs: number, request: Promise<void>): Promise<boolean> {
-  return new Promise((resolve) => {
-    const cancel = startTimer(delayMs, () => resolve(false));
-    void request.then(() => {
-      cancel();
-      resolve(true);
-    });
-  });
 }
 
 function isConflict(error: unknown): boolean {

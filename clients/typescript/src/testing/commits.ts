@@ -53,14 +53,11 @@ export async function removeHeldRows(all: Entry[]): Promise<void> {
   }
 }
 
-function groupsOf(entries: Entry[], tableOf: (entry: Entry) => string | null): Iterable<Group> {
+function groupsOf(all: Entry[], tableOf: (entry: Entry) => string | null): Iterable<Group> {
   const groups = new Map<string, Group>();
-  for (const entry of entries) {
-    if (!entry.database) continue;
-    const key = `${tableOf(entry)} ${entry.database}`;
-    const group = groups.get(key) ?? { url: entry.database, table: tableOf(entry), entries: [] };
-    group.entries.push(entry);
-    groups.set(key, group);
+  for (const entry of all) {
+    const [url, table] = [entry.database, tableOf(entry)];
+    if (url) groups.getOrInsert(`${table} ${url}`, { url, table, entries: [] }).entries.push(entry);
   }
   return groups.values();
 }

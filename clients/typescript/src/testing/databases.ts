@@ -1,34 +1,14 @@
 // The kit's own connections to an application's database, which see only what has committed.
 
+import type BetterSqlite from "better-sqlite3";
+import type mysql from "mysql2/promise";
+import type pg from "pg";
 import { load } from "../runtime/packages.js";
 import type { Database, Dialect } from "../transaction/connection.js";
 
 type Row = Record<string, unknown>;
 
-interface Connection<Result> {
-  query(sql: string): Promise<Result>;
-  end(): Promise<void>;
-}
-
-interface Pg {
-  Client: new (url: string) => Connection<{ rows: Row[] }> & {
-    connect(): Promise<void>;
-    on(event: "error", listener: () => void): void;
-  };
-}
-
-interface Mysql {
-  createConnection(options: object): Promise<Connection<[Row[] | object]>>;
-}
-
-/** A database of better-sqlite3. */
-export interface Sqlite {
-  name: string;
-  memory: boolean;
-  inTransaction: boolean;
-  prepare(sql: string): { reader: boolean; all(): Row[]; run(): void };
-  close(): void;
-}
+export type Sqlite = BetterSqlite.Database;
 
 /** What pg and mysql2 keep of a connection's options. */
 interface Settings {
@@ -57,26 +37,26 @@ export async function query(url: string, sql: string): Promise<unknown[]> {
 }
 
 async function onPostgres(url: string, sql: string): Promise<Row[]> {
-  const client = new (load("pg") as Pg).Client(url);
+  const client = new (load("pg") as typeof pg).Client(url);
   // The query rejects as well.
   client.on("error", () => undefined);
   await client.connect();
-  return (await client.query(sql).finally(() => client.end())).rows;
+  return (await client.query<Row>(sql).finally(() => client.end())).rows;
 }
 
 async function onMysql(url: string, sql: string): Promise<Row[]> {
   const [uri] = url.split("?");
   const socketPath = new URL(url).searchParams.get("socket") || undefined;
-  const connection = await (load("mysql2/promise") as Mysql).createConnection({ uri, socketPath });
+  const connection = await (load("mysql2/promise") as typeof mysql).createConnection({ uri, socketPath });
   const [rows] = await connection.query(sql).finally(() => connection.end());
   return Array.isArray(rows) ? (rows as Row[]) : [];
 }
 
 function onSqlite(url: string, sql: string): Row[] {
-  const Opened = load("better-sqlite3") as new (path: string, options: object) => Sqlite;
+  const Opened = load("better-sqlite3") as typeof BetterSqlite;
   const database = new Opened(url.slice("sqlite:".length), { fileMustExist: true, timeout: SQLITE_BUSY_MS });
   try {
-    const statement = database.prepare(sql);
+    const statement = database.prepare<[], Row>(sql);
     if (statement.reader) return statement.all();
     statement.run();
     return [];
@@ -102,7 +82,7 @@ export function urlOf(database: Database): string | undefined {
     }
     case "sqlite": {
       const list = asSqlite(database)?.prepare("SELECT file FROM pragma_database_list WHERE name = 'main'");
-      const file = list?.all()[0]?.file as string | undefined;
+      const file = (list?.all()[0] as { file?: string } | undefined)?.file;
       return file ? `sqlite:${file}` : undefined;
     }
   }

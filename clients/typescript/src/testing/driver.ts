@@ -58,7 +58,6 @@ const ONE_TRY = { retry: NO_RETRY };
 
 /** @internal */
 export class Driver {
-  readonly #bench: Bench;
   readonly #recordsFailures: boolean;
   readonly #workers: QueueWorkers[];
   readonly #runs: TestRun[] = [];
@@ -84,16 +83,20 @@ export class Driver {
     }
   }
 
-  private constructor(bench: Bench, workers: Workers, options: TestRunOptions) {
+  private constructor(
+    private readonly bench: Bench,
+    workers: Workers,
+    options: TestRunOptions,
+  ) {
     refuseUnknown(options, ["recordFailures"]);
-    this.#bench = bench;
     this.#recordsFailures = checkFlag("recordFailures", options.recordFailures ?? false);
     // All are checked before any begins its heartbeats.
     const checked = [workers].flat().map((worker) => partsOf(worker, bench.http));
-    this.#workers = checked.map(({ http, queue, weights, handlers, schedules, graceMs }) => {
-      // Without an interval, the order of the runs does not depend on how long they take.
-      const options = { weights, handlers, schedules, lease: LEASE, concurrency: 1, failureIntervalMs: 0 };
-      return new QueueWorkers(Link.open(http, queue, ROBOT, { graceMs }), options);
+    // Without an interval, the order of the runs does not depend on how long they take.
+    const terms = { lease: LEASE, concurrency: 1, failureIntervalMs: 0 };
+    this.#workers = checked.map(({ queue, ...parts }) => {
+      const link = Link.open(parts.http, queue, ROBOT, { graceMs: parts.graceMs });
+      return new QueueWorkers(link, { ...parts, ...terms });
     });
   }
 
@@ -102,7 +105,7 @@ export class Driver {
    * due, or `Infinity`.
    */
   async runDue(toMs?: number): Promise<number> {
-    const { clock } = this.#bench;
+    const { clock } = this.bench;
     const limit = this.#runs.length + MAX_RUNS;
     for (;;) {
       const reading = clock.isMovable ? await clock.move(toMs) : undefined;
@@ -115,7 +118,7 @@ export class Driver {
 
   async skip(durationMs: number): Promise<void> {
     const startedAtMs = performance.now();
-    const { nowMs } = await this.#bench.clock.move();
+    const { nowMs } = await this.bench.clock.move();
     // The server's clock also runs while handlers do. If that counted, a skip would fall short of a sleep of equal length.
     const endMs = () => Math.ceil(nowMs + durationMs + performance.now() - startedAtMs);
     for (let nextMs = await this.runDue(); nextMs < endMs();) nextMs = await this.runDue(nextMs);
@@ -123,7 +126,7 @@ export class Driver {
   }
 
   async skipUntilFinished(path: string): Promise<void> {
-    const { http, clock } = this.#bench;
+    const { http, clock } = this.bench;
     await clock.move();
     let nextMs = await this.runDue();
     for (let moves = 0; ; moves++) {
@@ -139,7 +142,7 @@ export class Driver {
   }
 
   async #drain(queueWorkers: QueueWorkers, limit: number): Promise<void> {
-    for (let delivery; (delivery = await queueWorkers.claim(1, 0, ONE_TRY, "reasons"));) {
+    for (let delivery; (delivery = await queueWorkers.claim(1, 0, { ...ONE_TRY, explain: "reasons" }));) {
       const groups = await collect(queueWorkers, delivery);
       try {
         for (const group of groups) await this.#run(group, limit);
@@ -171,7 +174,7 @@ export class Driver {
   }
 
   async #explain(path: string): Promise<string> {
-    const { causes = [], advice } = await this.#bench.http.call<Wire<"Diagnosis">>(get(`${path}/explanation`), {});
+    const { causes = [], advice } = await this.bench.http.call<Wire<"Diagnosis">>(get(`${path}/explanation`), {});
     return [...causes.map(({ message }) => message), advice].filter(Boolean).join("; ");
   }
 }
@@ -214,8 +217,8 @@ async function collect(queueWorkers: QueueWorkers, { queueWorker, attempts }: De
 function partsOf(worker: Worker, server: Http) {
   if (!(worker instanceof Worker))
     throw new ValidationError("expected a worker from client.worker(), or a list of them");
-  const { http, weights, handlers, schedules, graceMs } = worker.parts();
-  const [its, ours] = [http.transport.url(), server.transport.url()];
+  const parts = worker.parts();
+  const [its, ours] = [parts.http.transport.url(), server.transport.url()];
   // Its handlers probably use the same client, and would add jobs to a real ledger.
   if (its !== ours) {
     throw new ValidationError(
@@ -223,8 +226,8 @@ function partsOf(worker: Worker, server: Http) {
         `or set ACTA_URL to the server's url before your application makes its own`,
     );
   }
-  handlers.check();
-  return { http, weights, handlers, schedules, graceMs, queue: worker.queue };
+  parts.handlers.check();
+  return { ...parts, queue: worker.queue };
 }
 
 function nextAtMs({ verdict }: QueueWorker): number {

@@ -47,10 +47,8 @@ export async function assertEnqueued(
   const pattern = encode("the expected job", { ...identify(subject), ...fields });
   const wanted = decode(pattern);
 
-  const jobs: Job[] = [];
   const read = (paging: Query) => http.call<Page<Wire<"Item">>>(get("/jobs", paging), {});
-  for await (const job of paged(read, (raw) => toJob(raw, http.cipher))) jobs.push(job);
-  jobs.reverse();
+  const jobs = (await Array.fromAsync(paged(read, (raw) => toJob(raw, http.cipher)))).reverse();
   const matches = jobs.filter((job) => contains(job, wanted));
   if (count === undefined ? matches.length > 0 : matches.length === count) return matches;
   const amount = `${count ?? "at least 1"} ${(count ?? 1) === 1 ? "job" : "jobs"}`;

@@ -6,13 +6,12 @@ import { PrivateTransport } from "../private-server/transport.js";
 import { describeUrl } from "../private-server/url.js";
 import { writers } from "../transaction/writer.js";
 import { HttpTransport } from "../transport/http-transport.js";
-import type { Transport } from "../transport/transport.js";
+import type { Result, Transport, Try } from "../transport/transport.js";
 import { isSameServer, ledgerAt, running, type TestLedger } from "./ledger.js";
 import { writerFor } from "./staging.js";
 import { recordInTest } from "./steps.js";
 
-type Arguments = Parameters<Transport["exchange"]>;
-type Send = (...all: Arguments) => ReturnType<Transport["exchange"]>;
+type Send = Transport["exchange"];
 
 const FIX =
   "use the test server's client, or give your application its url before that makes its own, as in ACTA_URL. " +
@@ -43,10 +42,10 @@ export function install(): void {
   }
 }
 
-function intercept(transport: Transport, send: Send, ...all: Arguments): ReturnType<Send> {
+function intercept(transport: Transport, send: Send, ...all: Try): Result {
   // A request to a private server was checked before that could start.
   if (transport instanceof HttpTransport && transport.isPrivate) return send(...all);
-  if (running.some(({ transport: own }) => own === transport)) return send(...all);
+  if (running.some(({ http }) => http.transport === transport)) return send(...all);
   const url = transport.url();
   const ledger = ledgerAt(url);
   if (ledger) return withTestLedger(ledger, send, ...all);
@@ -64,7 +63,7 @@ function forbids(ledger: TestLedger, url: string): boolean {
 }
 
 /** The request finds every job that has committed before it. */
-async function withTestLedger(ledger: TestLedger, send: Send, ...[request, ...rest]: Arguments): ReturnType<Send> {
+async function withTestLedger(ledger: TestLedger, send: Send, ...[request, ...rest]: Try): Result {
   const { journal } = ledger;
   if (ledger.hasPending) await ledger.deliver();
   const { path, body } = request;

@@ -82,8 +82,8 @@ export class Journal {
     this.pending.delete(line.ended);
     for (const pair of line.ids) {
       const [standIn, ledgerId] = [suffixOf(pair[0]), suffixOf(pair[1])];
-      if (!this.#ledgerIds.has(standIn)) this.#ledgerIds.set(standIn, ledgerId);
-      if (!this.#standIns.has(ledgerId)) this.#standIns.set(ledgerId, standIn);
+      this.#ledgerIds.getOrInsert(standIn, ledgerId);
+      this.#standIns.getOrInsert(ledgerId, standIn);
     }
   }
 }

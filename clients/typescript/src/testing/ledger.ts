@@ -43,7 +43,6 @@ const TIMEOUT_MS = 130_000;
 const SILENT = { warn: () => undefined };
 
 export class TestLedger {
-  readonly transport: HttpTransport;
   readonly http: Http;
   readonly journal: Journal;
   readonly commits = new Commits();
@@ -55,8 +54,7 @@ export class TestLedger {
   #poller: NodeJS.Timeout | undefined;
 
   constructor(readonly listed: Listed) {
-    this.transport = new HttpTransport({ url: listed.url, token: "" });
-    this.http = new Http(this.transport, TIMEOUT_MS, SILENT);
+    this.http = new Http(new HttpTransport({ url: listed.url, token: "" }), TIMEOUT_MS, SILENT);
     this.journal = new Journal(join(listed.folder, "transactions"));
   }
 
@@ -94,7 +92,7 @@ export class TestLedger {
     await this.#turn;
     this.journal.refresh();
     await removeHeldRows(this.journal.entries.splice(0));
-    this.transport.close();
+    this.http.transport.close();
     this.removeFolder();
   }
 

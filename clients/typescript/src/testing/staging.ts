@@ -7,10 +7,10 @@ import { formatItems } from "../items/items.js";
 import { ActaError } from "../model/errors.js";
 import { messageOf } from "../model/thrown.js";
 import { MissingPackage } from "../runtime/packages.js";
-import { type Database, findCause } from "../transaction/connection.js";
+import { andThen, type Database, findCause, orCatch } from "../transaction/connection.js";
 import { quoteTable, stage } from "../transaction/outbox.js";
 import { type Enqueue, enqueueOnPostgres, probe, type Query, queryOn } from "../transaction/postgres.js";
-import { andThen, fileOf } from "../transaction/relay.js";
+import { fileOf } from "../transaction/relay.js";
 import type { Writer } from "../transaction/writer.js";
 import { asSqlite, dialectOf, query, urlOf } from "./databases.js";
 import type { Entry } from "./journal.js";
@@ -71,7 +71,7 @@ export async function isTheTestsDatabase(ledger: TestLedger, run: Query): Promis
 
 /** For a database that holds a real ledger. */
 async function divert(ledger: TestLedger, database: Database, enqueue: Enqueue, run: Query): Promise<Added[]> {
-  const level = await isolationOf(run);
+  const level = (await run(ISOLATION, []))[0]?.level ?? "unknown";
   if (level !== "READ COMMITTED")
     throw new ActaError(`the ledger requires a READ COMMITTED transaction, but this one is ${level}`);
   const url = await observable(ledger, database);
@@ -79,10 +79,6 @@ async function divert(ledger: TestLedger, database: Database, enqueue: Enqueue, 
   const ids = results.map(({ id }) => id);
   ledger.journal.add({ ...newEntry(enqueue, url), transaction: await transactionOf(run), ids });
   return results;
-}
-
-async function isolationOf(run: Query): Promise<string> {
-  return (await run(ISOLATION, []))[0]?.level ?? "unknown";
 }
 
 /** The URL at which the kit can see what this database commits. */
@@ -178,15 +174,8 @@ function stageUnread(ledger: TestLedger, database: Database, enqueue: Enqueue, n
     throw new ActaError(`the test kit cannot read this outbox, which a real relay uses; ${FIX}`, { cause: error });
   };
   ledger.hasUnreadRows = true;
-  try {
-    const staged = stage(database, outbox, queue, mayRelay ? items : unordered(enqueue), nowMs, {
-      ...constants,
-      status,
-    });
-    return Array.isArray(staged) ? staged : staged.catch(explain);
-  } catch (error) {
-    return explain(error);
-  }
+  const rows = mayRelay ? items : unordered(enqueue);
+  return orCatch(() => stage(database, outbox, queue, rows, nowMs, { ...constants, status }), explain);
 }
 
 /** With a lane or a key, a held row would keep the developer's own rows waiting. */

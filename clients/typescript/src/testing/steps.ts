@@ -12,7 +12,6 @@ import {
   newSavepoint,
   recordInLedger,
   refusal,
-  sessionOf,
   type StepRecord,
 } from "../transaction/step.js";
 import { get, type Http } from "../transport/http.js";
@@ -35,8 +34,9 @@ export async function recordInTest(
   // SQLite's savepoint would begin a transaction.
   if (sqlite?.inTransaction === false) throw refusal(step.name, "25P01");
   const url = sqlite?.memory ? undefined : await observable(ledger, database);
-  const watch = new TransactionWatch(database, step.name);
+  const watch = watchTransaction(database, step.name);
   const marksInOutbox = {
+    session: () => Promise.resolve(database.driver ?? database),
     async mark() {
       const entry = newEntry({ queue: step.queue, items: [] }, url);
       await holdStep(ledger, database, entry, outbox, { isDelivered: false });
@@ -46,7 +46,6 @@ export async function recordInTest(
   };
   return {
     ...(isPostgres ? marksOn(database) : marksInOutbox),
-    session: () => (isPostgres ? sessionOf(database) : Promise.resolve(database.driver ?? database)),
     exists: async () => (await savedValue(ledger, database, step, outbox)) !== undefined,
     async begin() {
       // MySQL takes a savepoint outside a transaction, and forgets it at once.
@@ -74,27 +73,17 @@ export async function recordInTest(
 }
 
 /** Tells whether one transaction has stayed open, which in production the ledger's SQL functions do. */
-class TransactionWatch {
+function watchTransaction(database: Database, step: string) {
   // Steps can nest, and MySQL keeps only one savepoint of a name.
-  readonly #savepoint = `SAVEPOINT ${newSavepoint()}`;
-
-  constructor(
-    private readonly database: Database,
-    private readonly step: string,
-  ) {}
-
-  async start(): Promise<void> {
-    await this.database.query(this.#savepoint, []);
-  }
-
-  /** Otherwise it throws the error of this SQLSTATE. */
-  async confirm(state: string): Promise<void> {
-    try {
-      await this.database.query(`RELEASE ${this.#savepoint}`, []);
-    } catch (error) {
-      throw refusalOf(error)?.state === ABORTED_TRANSACTION ? error : refusal(this.step, state, error);
-    }
-  }
+  const savepoint = `SAVEPOINT ${newSavepoint()}`;
+  return {
+    start: () => database.query(savepoint, []),
+    /** Otherwise it throws the error of this SQLSTATE. */
+    confirm: (state: string) =>
+      Promise.try(() => database.query(`RELEASE ${savepoint}`, [])).catch((error: unknown) => {
+        throw refusalOf(error)?.state === ABORTED_TRANSACTION ? error : refusal(step, state, error);
+      }),
+  };
 }
 
 async function refuseIfCancelled({ http, journal }: TestLedger, { id }: ClaimedStep): Promise<void> {

@@ -1,7 +1,10 @@
 // Recognises the caller's database connection, without depending on any driver.
 
+import { isThenable } from "../items/schema.js";
 import { refuseUnknown, ValidationError } from "../model/errors.js";
+import { isRecord } from "../model/json.js";
 import { checkChoice } from "../model/names.js";
+import { causesOf } from "../model/thrown.js";
 
 export type Dialect = "postgres" | "mysql" | "sqlite";
 
@@ -143,17 +146,27 @@ function nestOf(session: DrizzleSession): Nest | undefined {
     });
 }
 
+/** Goes on at once if it can, because a synchronous transaction ends when its function returns. */
+export function andThen<T, U>(value: T | PromiseLike<T>, next: (value: T) => U | Promise<U>): U | Promise<U> {
+  return isThenable(value) ? Promise.resolve(value).then(next) : next(value);
+}
+
+/** Gives `recover` what `work` throws or rejects with. It returns a promise only if `work` does. */
+export function orCatch<T>(work: () => T | Promise<T>, recover: (error: unknown) => T): T | Promise<T> {
+  try {
+    const result = work();
+    return result instanceof Promise ? result.catch(recover) : result;
+  } catch (error) {
+    return recover(error);
+  }
+}
+
 /**
  * The first match among an error and its causes, because Drizzle wraps those of the driver.
  * @internal
  */
 export function findCause(error: unknown, matches: (error: Record<string, unknown>) => boolean): object | undefined {
-  let cause = error;
-  for (let depth = 0; depth < 5 && typeof cause === "object" && cause !== null; depth++) {
-    if (matches(cause as Record<string, unknown>)) return cause;
-    cause = (cause as Error).cause;
-  }
-  return undefined;
+  return causesOf(error).filter(isRecord).find(matches);
 }
 
 /**

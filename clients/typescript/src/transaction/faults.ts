@@ -1,6 +1,6 @@
 // Recognises the errors of a transaction for which the job is not to blame.
 
-import { causesOf, peek } from "../model/thrown.js";
+import { causesOf, orElse, peek } from "../model/thrown.js";
 import { refusalOf } from "./connection.js";
 
 const CONFLICT = /^(40001|40P01|P2034)$/;
@@ -9,12 +9,7 @@ const CONNECTION = /^(08[\dA-Z]{3}|57P0[1-3]|CONNECTION_(CLOSED|DESTROYED)|P1017
 const SOCKET = /^(ECONNRESET|ECONNREFUSED|EPIPE|ETIMEDOUT|P1001)$/;
 
 function statesOf(error: unknown): string[] {
-  try {
-    return peek(() => causesOf(error).flatMap((cause) => refusalOf(cause)?.state ?? []));
-  } catch {
-    // Anything can be thrown, including an object whose getters throw.
-    return [];
-  }
+  return peek(() => orElse(() => causesOf(error).flatMap((cause) => refusalOf(cause)?.state ?? []), []));
 }
 
 /** A serialization failure or a deadlock. */

@@ -2,9 +2,8 @@
 
 import type { Staged } from "../items/enqueued.js";
 import { type CheckedItem, formatFields } from "../items/items.js";
-import { isThenable } from "../items/schema.js";
 import { ActaError, ValidationError } from "../model/errors.js";
-import { type Database, type Dialect, findCause } from "./connection.js";
+import { andThen, type Database, type Dialect, findCause, orCatch } from "./connection.js";
 
 type Row = (string | null)[];
 
@@ -50,22 +49,16 @@ export function stage(
   const rows = items.map((item) => toRow(dialect, queue, item, nowMs));
   const staged = () => items.map(() => ({ id: undefined }));
   const explain = (error: unknown): never => {
-    const missing = findCause(
-      error,
-      ({ errno, message }) => errno === MYSQL_NO_SUCH_TABLE || /no such table/.test(String(message)),
-    );
-    throw missing ? missingOutbox(dialect, table, error) : error;
+    throw findCause(error, isMissingTable) ? missingOutbox(dialect, table, error) : error;
   };
   const [source, parameters] = select(dialect, rows, Object.values(constants));
-  try {
-    const result = database.query(
-      `INSERT INTO ${quoteTable(dialect, table)} (${[...COLUMNS, ...Object.keys(constants)].join(", ")}) ${source}`,
-      parameters,
-    );
-    return isThenable(result) ? Promise.resolve(result).then(staged, explain) : staged();
-  } catch (error) {
-    return explain(error);
-  }
+  const columns = [...COLUMNS, ...Object.keys(constants)].join(", ");
+  const insert = `INSERT INTO ${quoteTable(dialect, table)} (${columns}) ${source}`;
+  return orCatch(() => andThen(database.query(insert, parameters), staged), explain);
+}
+
+function isMissingTable({ errno, message }: Record<string, unknown>): boolean {
+  return errno === MYSQL_NO_SUCH_TABLE || /no such table/.test(String(message));
 }
 
 function toRow(dialect: Dialect, queue: string, item: CheckedItem, nowMs: number): Row {

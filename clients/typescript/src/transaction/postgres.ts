@@ -1,7 +1,7 @@
 // Enqueues in a PostgreSQL transaction: into the ledger if it is in that database, and otherwise into the outbox.
 
 import type { Added, Staged } from "../items/enqueued.js";
-import { type CheckedItem, formatItems, hasRelativeTime } from "../items/items.js";
+import { type CheckedItem, formatItems } from "../items/items.js";
 import { ActaError, QueueFullError, ValidationError } from "../model/errors.js";
 import { messageOf } from "../model/thrown.js";
 import type { Signal } from "../runtime/bounds.js";
@@ -60,8 +60,11 @@ export async function enqueueOnPostgres(
   const { identity } = database;
   const query = queryOn(database, signal);
 
+  const hasRelativeTime = items.some(
+    ({ fields }) => typeof fields.runAt === "number" || typeof fields.expiresAt === "number",
+  );
   let nowMs;
-  if (outbox || !identity || !withLedger.has(identity) || items.some(hasRelativeTime)) {
+  if (outbox || !identity || !withLedger.has(identity) || hasRelativeTime) {
     let found = await probe(query, outbox, enqueue.createLedger);
     if (found.usesOutbox && refuseOutbox) {
       // This may be the database of a ledger that no request has created yet.

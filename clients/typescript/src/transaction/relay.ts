@@ -2,11 +2,10 @@
 
 import { existsSync } from "node:fs";
 import type { Staged } from "../items/enqueued.js";
-import { isThenable } from "../items/schema.js";
 import { ActaError, ValidationError } from "../model/errors.js";
 import type { Announcer } from "../private-server/announcer.js";
 import type { Signal } from "../runtime/bounds.js";
-import type { Database, Dialect } from "./connection.js";
+import { andThen, type Database, type Dialect, orCatch } from "./connection.js";
 import { stage, USUAL_TABLE } from "./outbox.js";
 import type { Enqueue } from "./postgres.js";
 
@@ -75,16 +74,9 @@ export function stageAndAnnounce(
 
 /** A query function that only runs statements may throw at this one, or return no rows. */
 export function fileOf(database: Database, schema: string): string | undefined | Promise<string | undefined> {
-  try {
-    const result = database.select ? database.select(FILES, []) : database.query(FILES, []);
-    return isThenable(result)
-      ? Promise.resolve(result)
-          .then((rows) => fileIn(rows, schema))
-          .catch(() => undefined)
-      : fileIn(result, schema);
-  } catch {
-    return undefined;
-  }
+  const select = () => (database.select ? database.select(FILES, []) : database.query(FILES, []));
+  const find = () => andThen(select(), (rows) => fileIn(rows, schema));
+  return orCatch(find, () => undefined);
 }
 
 /** A row is an object or an array. The file of a remote database is of no use. */
@@ -93,9 +85,4 @@ function fileIn(result: unknown, schema: string): string | undefined {
   const cells = Array.isArray(rows) ? rows.map((row) => Object.values(Object(row) as Record<string, unknown>)) : [];
   const [, , file] = cells.find(([, name]) => name === schema) ?? [];
   return typeof file === "string" && existsSync(file) ? file : undefined;
-}
-
-/** Goes on at once if it can, because a synchronous transaction ends when its function returns. */
-export function andThen<T, U>(value: T | Promise<T>, next: (value: T) => U | Promise<U>): U | Promise<U> {
-  return value instanceof Promise ? value.then(next) : next(value);
 }

@@ -6,10 +6,7 @@ import { messageOf } from "../model/thrown.js";
 import { type Database, refusalOf } from "./connection.js";
 import { OLD_LEDGER, queryOn } from "./postgres.js";
 
-/**
- * A step of one claim.
- * @internal
- */
+/** A step of one claim. */
 export interface ClaimedStep {
   queue: string;
   id: string;
@@ -21,7 +18,6 @@ export interface ClaimedStep {
 /**
  * One step's record in a transaction. Like a request for a plain step, `begin` and `save` throw `ApiError` if the
  * ledger refuses the step, `LeaseLostError` if the claim is lost, and `CancelledError` if a cancel is requested.
- * @internal
  */
 export interface StepRecord {
   /** The same for all objects that stand for one connection. */
@@ -70,15 +66,11 @@ const EXPLANATIONS: Partial<Record<string, string>> = {
   "42883": OLD_LEDGER,
 };
 
-/**
- * The connection works, but the step's transaction or savepoint is not there.
- * @internal
- */
+/** The connection works, but the step's transaction or savepoint is not there. */
 export class NoTransactionError extends ActaError {}
 
 const WITHOUT_TRANSACTION = ["ACTA4", "25P01", "3B001", "UNSAFE_TRANSACTION"];
 
-/** @internal */
 export function recordInLedger(database: Database, step: ClaimedStep): StepRecord {
   if (database.dialect !== "postgres") {
     throw new ValidationError(
@@ -92,7 +84,6 @@ export function recordInLedger(database: Database, step: ClaimedStep): StepRecor
     });
   return {
     ...marksOn(database),
-    session: () => sessionOf(database),
     exists: async () => (await call(EXISTS, step.name))[0]?.saved === "true",
     async begin() {
       const [row] = await call(BEGIN, step.name);
@@ -105,15 +96,10 @@ export function recordInLedger(database: Database, step: ClaimedStep): StepRecor
   };
 }
 
-/** @internal */
-export async function sessionOf(database: Database): Promise<string | undefined> {
-  return (await queryOn(database)(SESSION, []))[0]?.session;
-}
-
-/** @internal */
-export function marksOn(database: Database): Pick<StepRecord, "mark" | "hasAborted"> {
+export function marksOn(database: Database): Pick<StepRecord, "session" | "mark" | "hasAborted"> {
   const query = queryOn(database);
   return {
+    session: async () => (await query(SESSION, []))[0]?.session,
     mark: async () => String((await query(TRANSACTION, []))[0]?.id),
     hasAborted: async (mark) => (await query(STATUS, [mark]))[0]?.status === "aborted",
   };
@@ -139,8 +125,6 @@ export function explain(name: string, thrown: unknown): unknown {
 /** The error that stands for a SQLSTATE. */
 export function refusal(name: string, state: string, cause?: unknown): ActaError {
   const message = `the step ${JSON.stringify(name)} cannot join your transaction: ${EXPLANATIONS[state] ?? messageOf(cause)}`;
-  const options = cause === undefined ? {} : { cause };
-  return WITHOUT_TRANSACTION.includes(state)
-    ? new NoTransactionError(message, options)
-    : new ActaError(message, options);
+  const Refusal = WITHOUT_TRANSACTION.includes(state) ? NoTransactionError : ActaError;
+  return new Refusal(message, cause === undefined ? {} : { cause });
 }

@@ -8,9 +8,8 @@ import type { Database } from "./connection.js";
 import { stage } from "./outbox.js";
 import { type Enqueue, enqueueOnPostgres } from "./postgres.js";
 import { refuseUnrelayed, stageAndAnnounce } from "./relay.js";
-import { type ClaimedStep, recordInLedger, type StepRecord } from "./step.js";
+import type { ClaimedStep, StepRecord } from "./step.js";
 
-/** @internal */
 export interface Writer {
   toPostgres(database: Database, enqueue: Enqueue, signal: Signal): Promise<(Added | Staged)[]>;
   /** For MySQL and SQLite. It returns a promise only if the driver does. */
@@ -30,18 +29,11 @@ function unrelayed(announcer: Announcer): Writer {
   };
 }
 
-/** @internal */
 export const writers: {
   ofTest?: (url: string) => Writer | undefined;
   stepOfTest?: (http: Http, database: Database, step: ClaimedStep) => Promise<StepRecord> | undefined;
 } = {};
 
-/** @internal */
 export function writerOf(http: Http, announcer: Announcer | undefined): Writer {
   return writers.ofTest?.(http.transport.url()) ?? (announcer ? unrelayed(announcer) : USUAL);
-}
-
-/** @internal */
-export async function stepRecordOf(http: Http, database: Database, step: ClaimedStep): Promise<StepRecord> {
-  return writers.stepOfTest?.(http, database, step) ?? recordInLedger(database, step);
 }

@@ -18,13 +18,16 @@ import {
   BYTES_PER_MS,
   LEDGER_HEADER,
   PRIVATE_HOST,
+  type Result,
   type Transport,
+  type Try,
   TRY_MS,
   tryMsOf,
 } from "./transport.js";
 
 /** It has a status if a proxy has refused a tunnel. */
 type RequestError = NodeJS.ErrnoException & { statusCode?: number };
+type SecretOf = (socket: Socket) => Promise<string | undefined>;
 
 const WITHDRAWAL_MS = 250;
 const CONNECT_MS = 5000;
@@ -107,21 +110,16 @@ export class HttpTransport implements Transport {
     for (const socket of Object.values(this.#pooled.freeSockets).flat()) socket?.destroy();
   }
 
-  exchange(...all: Parameters<Transport["exchange"]>): ReturnType<Transport["exchange"]> {
+  exchange(...all: Try): Result {
     return this.#local ? this.#tryWithSecret(this.#local, ...all) : this.#try(undefined, ...all);
   }
 
   /** A connection that was made just as the server started or stopped has no secret. A 401 has changed nothing. */
-  async #tryWithSecret(
-    local: LocalSecret,
-    ...all: Parameters<Transport["exchange"]>
-  ): ReturnType<Transport["exchange"]> {
+  async #tryWithSecret(local: LocalSecret, ...all: Try): Result {
     for (let hasPaused = false; ;) {
       let used: { socket: Socket; secret: string | undefined } | undefined;
-      const result = await this.#try(
-        async (socket) => (used = { socket, secret: await local.of(socket) }).secret,
-        ...all,
-      );
+      const secretOf = async (socket: Socket) => (used = { socket, secret: await local.of(socket) }).secret;
+      const result = await this.#try(secretOf, ...all);
       if (!("status" in result) || result.status !== 401 || !used) return result;
       used.socket.destroy();
       const found = await local.find();
@@ -133,10 +131,7 @@ export class HttpTransport implements Transport {
     }
   }
 
-  #try(
-    secretOf: ((socket: Socket) => Promise<string | undefined>) | undefined,
-    ...[exchange, signal, onLookup]: Parameters<Transport["exchange"]>
-  ): ReturnType<Transport["exchange"]> {
+  #try(secretOf: SecretOf | undefined, ...[exchange, signal, onLookup]: Try): Result {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       const { upload, receive, heldMs = 0 } = exchange;
@@ -166,11 +161,8 @@ export class HttpTransport implements Transport {
         request.destroy();
         if (code === "HTTP 407") return resolve({ status: 407, headers: {}, text: "" });
         if (TLS_FAULT.test(code)) {
-          reject(
-            new ActaError(
-              `no trusted connection to ${this.host} (${code}); check the URL, or give the server's CA in \`ca\` or NODE_EXTRA_CA_CERTS`,
-            ),
-          );
+          const advice = "check the URL, or give the server's CA in `ca` or NODE_EXTRA_CA_CERTS";
+          reject(new ActaError(`no trusted connection to ${this.host} (${code}); ${advice}`));
         }
         const server = this.isPrivate ? this.host : `\`orchestrator serve\` at ${this.host}`;
         const error = new UnavailableError(lookup ?? `no response from ${server} (${code})`);
@@ -228,10 +220,8 @@ export class HttpTransport implements Transport {
       request.on("error", ({ code = "connection failed", statusCode }: RequestError) => {
         // A repeat must not begin while the sink is busy, so `readBody` reports this.
         if (receiving) return;
-        fail(
-          statusCode ? `HTTP ${statusCode}` : code,
-          request.reusedSocket && (code === "ECONNRESET" || code === "EPIPE"),
-        );
+        const isStale = request.reusedSocket && (code === "ECONNRESET" || code === "EPIPE");
+        fail(statusCode ? `HTTP ${statusCode}` : code, isStale);
       });
       request.on("response", (response) => {
         answerTimer.end();

@@ -19,6 +19,7 @@ import {
   LEDGER_HEADER,
   type NoResponse,
   type RawResponse,
+  type Result,
   type Transport,
   TRY_MS,
 } from "./transport.js";
@@ -86,25 +87,22 @@ export class Http {
     let repeated = false;
     try {
       for (let tries = 1; ; repeated = true) {
-        let result;
+        let failure: NoResponse;
+        let retryAfterMs = 0;
         try {
-          result = await this.#exchange(request, scope, tries);
-          if ("status" in result) return this.#toReply(request, scope, result, repeated);
-        } catch (thrown) {
-          if (scope.signal.aborted || !(thrown instanceof ActaError)) throw thrown;
-          const retryAfter = result && "status" in result ? result.headers["retry-after"] : undefined;
-          await this.#recover(
-            request,
-            scope,
-            { error: thrown, why: "unknown" },
-            tries++,
-            Number(retryAfter) * 1000 || 0,
-          );
-          continue;
+          const result = await this.#exchange(request, scope, tries);
+          if ("status" in result) {
+            retryAfterMs = Number(result.headers["retry-after"] ?? 0) * 1000 || 0;
+            return this.#toReply(request, scope, result, repeated);
+          }
+          failure = result;
+        } catch (error) {
+          if (scope.signal.aborted || !(error instanceof ActaError)) throw error;
+          failure = { error, why: "unknown" };
         }
         // These retries cannot go on for ever, because each uses up one kept-alive socket.
-        if (result.why === "stale") request.onDoubt?.();
-        else await this.#recover(request, scope, result, tries++);
+        if (failure.why === "stale") request.onDoubt?.();
+        else await this.#recover(request, scope, failure, tries++, retryAfterMs);
       }
     } finally {
       if (this.#reported === request) this.#reported = undefined;
@@ -121,7 +119,7 @@ export class Http {
   }
 
   /** Waits for the next try, or throws if there must be none. */
-  #recover(request: Request, scope: Scope, { error, why }: NoResponse, tries: number, retryAfterMs = 0): Promise<void> {
+  #recover(request: Request, scope: Scope, { error, why }: NoResponse, tries: number, retryAfterMs: number) {
     if (why !== "unsent" && !isRefusal(error)) request.onDoubt?.();
     const isSafe = why === "unsent" || !request.unrepeatable;
     const isOutage = error instanceof UnavailableError;
@@ -133,7 +131,7 @@ export class Http {
     return pause(pauseMs, scope.signal);
   }
 
-  #exchange(request: Request, scope: Scope, tries: number): ReturnType<Transport["exchange"]> {
+  #exchange(request: Request, scope: Scope, tries: number): Result {
     const { method, path, body, upload, receive, headers, heldMs = 0, unrepeatable, firstTryMs } = request;
     const tryMs = firstTryMs ? Math.min(firstTryMs * 2 ** Math.max(tries - SHORT_TRIES, 0), TRY_MS) : request.tryMs;
     // Requests have many shapes. A copy with always the same one keeps the transports' code fast.
@@ -167,9 +165,8 @@ export class Http {
     if (status === 204 || text === undefined) return undefined;
     const type = headers["content-type"] ?? "";
     const succeeded = status >= 200 && status < 300;
-    const body = type.startsWith(succeeded ? "application/json" : "application/problem+json")
-      ? objectIn(text)
-      : undefined;
+    const isJson = type.startsWith(succeeded ? "application/json" : "application/problem+json");
+    const body = isJson ? objectIn(text) : undefined;
     if (succeeded && body) return body;
 
     const problem: Partial<Record<keyof Wire<"Problem">, unknown>> = body ?? {};

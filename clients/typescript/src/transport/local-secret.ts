@@ -8,7 +8,8 @@ import type http from "node:http";
 import { isIPv4 } from "node:net";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
-import { IS_WINDOWS, isPrivate, orElse, probeFile, probeSocket, signFolders } from "../runtime/sign-files.js";
+import { orElse } from "../model/thrown.js";
+import { IS_WINDOWS, isPrivate, probeFile, probeSocket, signFolders } from "../runtime/sign-files.js";
 
 interface Found {
   ip: string;
@@ -18,8 +19,6 @@ interface Found {
 export class LocalSecret {
   /** The one that was found last, for removal from messages. */
   #latest = "";
-  readonly #ips: string[];
-  readonly #port: string;
   readonly #secrets = new WeakMap<Duplex, Promise<string | undefined>>();
 
   /** Only a server on a loopback address has a secret. */
@@ -28,10 +27,10 @@ export class LocalSecret {
     return ips && new LocalSecret(ips, port || (protocol === "https:" ? "443" : "80"));
   }
 
-  private constructor(ips: string[], port: string) {
-    this.#ips = ips;
-    this.#port = port;
-  }
+  private constructor(
+    private readonly ips: string[],
+    private readonly port: string,
+  ) {}
 
   latest(): string {
     return this.#latest;
@@ -63,10 +62,10 @@ export class LocalSecret {
   }
 
   /** Looks for a server that is alive now. */
-  async find(ips = this.#ips): Promise<Found | undefined> {
+  async find(ips = this.ips): Promise<Found | undefined> {
     for (const ip of ips) {
       for (const folder of signFolders()) {
-        const secret = await secretIfAlive(folder, `server-${ip.replace(/[.:]/g, "-")}-${this.#port}`);
+        const secret = await secretIfAlive(folder, `server-${ip.replace(/[.:]/g, "-")}-${this.port}`);
         if (secret) return { ip, secret: (this.#latest = secret) };
       }
     }

@@ -40,6 +40,10 @@ export interface NoResponse {
   why: "unsent" | "stale" | "unknown";
 }
 
+/** `onLookup` gets a description when a name's lookup begins, and `undefined` when it has ended. */
+export type Try = [exchange: Exchange, signal: Signal, onLookup: (pending: string | undefined) => void];
+export type Result = Promise<RawResponse | NoResponse>;
+
 export const LEDGER_HEADER = "acta-ledger";
 export const TRY_MS = 30_000;
 /** Longer than the server's own limit, so that a large batch is not sent again while it is being written. */
@@ -76,12 +80,7 @@ export interface Transport {
   redact(text: string): string;
   /** Closes the idle connections. The next exchange opens another. */
   close(): void;
-  /** `onLookup` gets a description when a name's lookup begins, and `undefined` when it has ended. */
-  exchange(
-    exchange: Exchange,
-    signal: Signal,
-    onLookup: (pending: string | undefined) => void,
-  ): Promise<RawResponse | NoResponse>;
+  exchange(...all: Try): Result;
 }
 
 /** How long a try may take, apart from the time for which the server holds it on purpose. */

@@ -111,10 +111,6 @@ export function noteProgress(): void {
 function switchTo(call: BlockableCall | undefined): void {
   noteProgress();
   executing = call;
-  publishCandidate();
-}
-
-function publishCandidate(): void {
   const [only] = unfinished.size === 1 ? unfinished : [];
   Atomics.store(blame.candidate, 0, (executing ?? only)?.serial ?? 0);
 }

@@ -18,12 +18,14 @@ export interface SendOptions {
   heldMs?: number;
   /** Another poll follows this one, so it needs no verdicts but those that may call for a warning. */
   keepsPolling?: boolean;
+  /** Asks for a verdict if the claim is empty. */
+  explain?: Wire<"Explain">;
 }
 
 type Claimed = { items?: Wire<"ClaimedItem">[] | null } | undefined;
 
 /** The version of the API that a worker needs. An older server refuses it, before the worker has a job. */
-export const PROTOCOL = "4";
+const PROTOCOL = "4";
 
 // A frozen server gives no error, and the next try may reach another.
 export const FIRST_TRY_MS = 4000;
@@ -42,34 +44,33 @@ export class Claims<Fields> {
 
   constructor(private readonly link: Link) {}
 
+  /** Claims with a long poll of `waitMs`. `fields` say what the claim wants. */
+  poll<Body extends Claimed>(path: string, claim: Claim<Fields>, fields: object, waitMs: number, options: SendOptions) {
+    const { robot } = this.link;
+    const body = { robot, ...fields, wait: `${Math.ceil(waitMs)}ms`, explain: options.explain, protocol: PROTOCOL };
+    return this.post<Body | undefined>(path, JSON.stringify(body), claim, { ...options, heldMs: waitMs });
+  }
+
   /** Posts a body, which has the claim if there is one. */
   async post<Body extends Claimed>(
     path: string,
     body: string,
     claim: Claim<Fields> | undefined,
-    { retry, scope, heldMs, keepsPolling, headers: ownHeaders }: SendOptions,
+    { retry, scope, heldMs, keepsPolling, headers }: SendOptions,
   ): Promise<Reply<Body> & { attempts: Attempt[] }> {
-    const request: Request = {
-      method: "POST",
-      path,
-      body,
-      retry,
-      heldMs,
-      firstTryMs: FIRST_TRY_MS,
-      headers: ownHeaders,
-    };
+    const request: Request = { method: "POST", path, body, retry, heldMs, firstTryMs: FIRST_TRY_MS, headers };
     if (!claim) return { ...(await this.link.sendUntraced<Body>(request, scope)), attempts: [] };
     const wasSent = this.unanswered.has(claim);
     this.unanswered.add(claim);
     try {
-      const headers = {
+      const keyed = {
         "idempotency-key": claim.key,
         "acta-reports-timeouts": "true",
         "acta-worker": this.link.worker.id,
         ...(keepsPolling && { "acta-keeps-polling": "true" }),
-        ...ownHeaders,
+        ...headers,
       };
-      const reply = await this.link.sendUntraced<Body>({ ...request, headers }, scope);
+      const reply = await this.link.sendUntraced<Body>({ ...request, headers: keyed }, scope);
       reply.repeated ||= wasSent;
       this.unanswered.delete(claim);
       return { ...reply, attempts: toAttempts(reply, claim.firstSentAtMs, this.link.http.transport.isPrivate) };

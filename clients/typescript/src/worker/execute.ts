@@ -16,11 +16,12 @@ import { asRoot } from "./waits/async-stack.js";
 export function execute(call: Call): Promise<void> {
   const cancelTimer = call.watchTimeout();
   // If a call of the client meets an outage, any running handler may have made that call, so each hears of it.
-  const forget = cancelTimer && call.queueWorker.link.onClientOutage(call.noteOutage);
+  const { outageListeners } = call.queueWorker.link.http;
+  if (cancelTimer) outageListeners.add(call.noteOutage);
   const ended = call.route.batch
     ? withMetadata(undefined, () => executeBatch(call))
     : withMetadata(call.first.raw.metadata, () => executeOne(call));
-  return cancelTimer ? ended.then(cancelTimer).then(forget) : ended;
+  return cancelTimer ? ended.then(cancelTimer).then(() => void outageListeners.delete(call.noteOutage)) : ended;
 }
 
 async function executeOne(call: Call): Promise<void> {

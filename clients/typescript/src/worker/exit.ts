@@ -4,7 +4,7 @@ import { ShutdownError } from "../model/errors.js";
 import { traceOf } from "../model/thrown.js";
 import type { Intake } from "./intake.js";
 import { origin } from "./origin.js";
-import { stopped } from "./outcome.js";
+import { settleBody, stopped } from "./outcome.js";
 import type { QueueWorker } from "./queue-worker.js";
 import type { QueueWorkers } from "./queue-workers.js";
 import type { Siblings } from "./siblings.js";
@@ -54,8 +54,7 @@ function logUncaught(error: unknown, event: string): void {
 /** The settle for the jobs that have an outcome, if there are any. */
 function lastSettle({ link, leases }: QueueWorker): Exit["settles"] {
   const settlements = [...leases.held].filter(({ outcome }) => outcome).map((attempt) => attempt.settlement());
-  const body = `{"robot":${JSON.stringify(link.robot)},"settlements":[${settlements.join()}]}`;
-  return settlements.length > 0 ? [[link.queue, body]] : [];
+  return settlements.length > 0 ? [[link.queue, settleBody(link.robot, settlements)]] : [];
 }
 
 function giveBack(code: number): void {

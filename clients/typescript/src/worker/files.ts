@@ -24,13 +24,10 @@ export function attachmentsOf({ run, send }: Journal): Attachments {
 
 /** Adds results. It ignores the job's signal, because a failure's evidence is attached after that was aborted. */
 export class Results {
-  readonly #journal: Journal;
   /** For each name that is attached or on its way: whether it is attached once its latest upload has ended. */
   readonly #names = new Map<string, Promise<boolean>>();
 
-  constructor(journal: Journal) {
-    this.#journal = journal;
-  }
+  constructor(private readonly journal: Journal) {}
 
   async attach(file: NewAttachment, options: CallOptions): Promise<Attachment> {
     refuseUnknown(options, CALL_OPTIONS);
@@ -40,7 +37,7 @@ export class Results {
     if (!earlier && this.#names.size >= MAX_FILES) {
       throw new ValidationError(`${source.name} is one more than the ${MAX_FILES} results that a claim may add`);
     }
-    const { run, send } = this.#journal;
+    const { run, send } = this.journal;
     const { link } = run.queueWorker;
     const holder = { id: run.attempt.id, fence: run.attempt.fence, robot: link.robot };
     const uploaded = bounded(

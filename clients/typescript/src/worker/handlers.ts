@@ -1,9 +1,8 @@
 // A worker's handlers, by queue and job name.
 
 import type { Hooks } from "../hooks/middleware.js";
-import { isDefinition, type JobDefinition } from "../items/definition.js";
+import { allowsNoRetry, isDefinition, type JobDefinition } from "../items/definition.js";
 import type { Schema } from "../items/schema.js";
-import { allowsNoRetry } from "../items/typed.js";
 import type { ActiveJob } from "../model/active-job.js";
 import { ActaError, ValidationError } from "../model/errors.js";
 import type { FinalFailure } from "../model/job.js";

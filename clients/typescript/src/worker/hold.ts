@@ -9,10 +9,7 @@ import type { Journal } from "./waits/journal.js";
 
 const MAX_HOLD_MS = 31 * 86_400_000;
 
-/**
- * Holds the limit, and snoozes the job for as long.
- * @internal
- */
+/** Holds the limit, and snoozes the job for as long. */
 export async function holdLimit(journal: Journal, time: Time, options: HoldOptions): Promise<never> {
   refuseUnknown(options, ["limit"]);
   const { run } = journal;

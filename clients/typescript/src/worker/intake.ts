@@ -25,10 +25,8 @@ interface QueueRemainder {
   remainder: Remainder;
 }
 
-/** @internal */
 export class Intake {
   remainder: Remainder | undefined;
-  readonly #queueWorkers: QueueWorkers;
   readonly #controller = new AbortController();
   readonly #scope: Scope = { signal: this.#controller.signal };
   readonly #undecryptable = new Undecryptable();
@@ -39,16 +37,14 @@ export class Intake {
 
   /** An outage ends the run once it has lasted for `idleMs` plus `outageMs`. */
   constructor(
-    queueWorkers: QueueWorkers,
+    private readonly queueWorkers: QueueWorkers,
     private readonly siblings: Siblings,
     readonly idleMs: number,
     private readonly outageMs: number,
     private readonly waitForLimits: boolean,
     /** Only polls have this header. A refused settle would count as an invalid outcome. */
     private readonly bareNames: SendOptions["headers"],
-  ) {
-    this.#queueWorkers = queueWorkers;
-  }
+  ) {}
 
   /** Whether a run until idle should claim no more, because it only gets back jobs that it cannot decrypt. */
   get isFutile(): boolean {
@@ -63,7 +59,7 @@ export class Intake {
   stop(): void {
     this.#stopped = true;
     this.#overdue ??= setTimeout(() => this.#controller.abort(), POLL_OVERDUE_MS);
-    if (this.#openPolls > 0) this.#queueWorkers.link.endPolls(this.#scope);
+    if (this.#openPolls > 0) this.queueWorkers.link.endPolls(this.#scope);
   }
 
   close(): void {
@@ -74,24 +70,24 @@ export class Intake {
   /** Claims for this many slots in one poll, which is shorter than `waitMs` if that is long. */
   poll(slots: number, waitMs: number, outageMs = Infinity, explain?: Wire<"Explain">): Promise<Delivery | undefined> {
     return this.#poll(waitMs, outageMs, async (pollMs, sendOptions) => {
-      await this.#queueWorkers.register(sendOptions);
+      await this.queueWorkers.register(sendOptions);
       await this.siblings.join(sendOptions);
-      return this.#stopped ? undefined : this.#queueWorkers.claim(slots, pollMs, sendOptions, explain);
+      return this.#stopped ? undefined : this.queueWorkers.claim(slots, pollMs, { ...sendOptions, explain });
     });
   }
 
   /** The same for the room in a batch. */
   fill({ queueWorker, route, room }: Group, waitMs: number): Promise<Delivery | undefined> {
     return this.#poll(waitMs, Infinity, async (pollMs, sendOptions) => {
-      if (!route.batch || !this.#queueWorkers.mayClaim(queueWorker)) return undefined;
-      return this.#queueWorkers.claimNamed(queueWorker, route.batch.name, room, pollMs, sendOptions);
+      if (!route.batch || !this.queueWorkers.mayClaim(queueWorker)) return undefined;
+      return this.queueWorkers.claimNamed(queueWorker, route.batch.name, room, pollMs, sendOptions);
     });
   }
 
   /** Claims for a worker that holds nothing. No jobs means that its run is over. */
   async claimOrFinish(slots: number): Promise<Delivery | undefined> {
     if (this.isFutile) return this.#giveUp();
-    const { all } = this.#queueWorkers;
+    const { all } = this.queueWorkers;
     for (let waitMs = this.idleMs, hasWaited = false; ;) {
       const delivery = await this.#pollFor(slots, waitMs);
       if (delivery || this.#stopped) return delivery;
@@ -119,7 +115,7 @@ export class Intake {
   /** Ends a run that only gets undecryptable jobs. Its claims are never empty, so no verdict has the counts. */
   async #giveUp(): Promise<undefined> {
     const sendOptions = this.#retryFor(this.outageMs);
-    const queues = this.#queueWorkers.all.map(async (queueWorker) => {
+    const queues = this.queueWorkers.all.map(async (queueWorker) => {
       const states = await queueWorker.countJobs(sendOptions);
       const remainder = remainderOf({ ...queueWorker.verdict, reason: "undecryptable", states });
       return { queue: queueWorker.link.queue, remainder };
@@ -128,7 +124,7 @@ export class Intake {
   }
 
   #finish(queues: QueueRemainder[]): undefined {
-    const { logger } = this.#queueWorkers.link;
+    const { logger } = this.queueWorkers.link;
     for (const { queue, remainder } of queues)
       if (remainder.unfinished !== 0) logger.warn(`nothing more to claim in ${queue}: ${describe(remainder)}`);
     this.remainder = queues.map(({ remainder }) => remainder).reduce(addUp);
@@ -169,7 +165,7 @@ export class Intake {
   }
 
   #retryFor(durationMs: number): SendOptions {
-    const { link } = this.#queueWorkers;
+    const { link } = this.queueWorkers;
     const deadlineMs = performance.now() + durationMs;
     const retry = (error: ActaError) => !this.#stopped && link.mayPass(error) && performance.now() < deadlineMs;
     return { retry, scope: this.#scope, headers: this.bareNames };

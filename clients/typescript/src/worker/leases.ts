@@ -36,8 +36,6 @@ export const MAX_PER_REQUEST = 10_000;
 export class Leases {
   readonly held = new Set<Attempt>();
   readonly #suspects = new Set<Attempt>();
-  readonly #link: Link;
-  readonly #lease: string | undefined;
   #worker: Wire<"WorkerInfo"> | undefined;
   #standby: StandbyRenewer | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -48,10 +46,10 @@ export class Leases {
   #silences = 0;
   #mayBeListedAsStuck = false;
 
-  constructor(link: Link, lease: string | undefined) {
-    this.#link = link;
-    this.#lease = lease;
-  }
+  constructor(
+    private readonly link: Link,
+    private readonly lease: string | undefined,
+  ) {}
 
   /** Lists the worker, and begins the heartbeats. A child process leaves that to its parent. */
   start({ names, concurrency }: Terms, standby: StandbyRenewer | undefined): void {
@@ -71,7 +69,7 @@ export class Leases {
       if (attempt.plan.alone) this.#suspects.add(attempt);
     }
     const interval = intervalMs(attempts);
-    this.#standby?.add(this.#link.queue, attempts, interval);
+    this.#standby?.add(this.link.queue, attempts, interval);
     this.#schedule(performance.now() + interval);
   }
 
@@ -83,7 +81,7 @@ export class Leases {
   lose(attempt: Attempt, detail: string): void {
     this.drop(attempt);
     if (attempt.lost) return;
-    this.#link.logger.warn(`lost ${attempt.id}, so its outcome will not be recorded: ${detail}`);
+    this.link.logger.warn(`lost ${attempt.id}, so its outcome will not be recorded: ${detail}`);
     attempt.lose(detail);
   }
 
@@ -93,29 +91,29 @@ export class Leases {
     options: Pick<Request, "retry" | "tryMs" | "onOutage"> = {},
     scope?: Scope,
   ): Promise<void> {
-    const { queue, robot, closed } = this.#link;
-    const { stuckHandlers } = this.#link.worker;
+    const { queue, robot, closed } = this.link;
+    const { stuckHandlers } = this.link.worker;
     const body: Wire<"HeartbeatRequest"> = {
       robot,
       items: attempts.map(({ id, fence }) => ({ id, fence })),
-      lease: this.#lease,
+      lease: this.lease,
       worker: this.#worker && { ...this.#worker, stopped: closed },
     };
     const sentAtMs = performance.now();
     const tellsStuck = (this.#mayBeListedAsStuck ||= stuckHandlers > 0);
-    const hasWaiting = this.#link.claimsAhead && attempts.some(({ stage }) => stage === "claimed");
+    const hasWaiting = this.link.claimsAhead && attempts.some(({ stage }) => stage === "claimed");
     const request: Request = {
       method: "POST",
       path: `/queues/${queue}/heartbeat`,
       body: JSON.stringify(body),
       headers: {
-        "acta-worker": this.#link.worker.id,
+        "acta-worker": this.link.worker.id,
         ...(tellsStuck && { "acta-stuck-handlers": String(stuckHandlers) }),
         ...(hasWaiting && CLAIMS_AHEAD),
       },
       ...options,
     };
-    const reply = await this.#link.sendUntraced<Wire<"Renewed">>(request, scope).catch((error: unknown) => {
+    const reply = await this.link.sendUntraced<Wire<"Renewed">>(request, scope).catch((error: unknown) => {
       // The first enqueue creates the queue. The next heartbeat after that lists the worker.
       const isMissing = error instanceof ApiError && error.code === "not-found";
       if (!(isMissing && attempts.length === 0)) throw error;
@@ -150,7 +148,7 @@ export class Leases {
   #holdBack(attempts: readonly Attempt[]): void {
     const unstarted = attempts.filter(({ stage }) => stage === "claimed");
     for (const attempt of unstarted) attempt.isHeldBack = true;
-    if (unstarted.length > 0) this.#link.worker.onHeldBack?.();
+    if (unstarted.length > 0) this.link.worker.onHeldBack?.();
   }
 
   #schedule(dueAtMs: number): void {
@@ -161,7 +159,7 @@ export class Leases {
 
   #arm(): void {
     clearTimeout(this.#timer);
-    if (!this.#link.closed)
+    if (!this.link.closed)
       this.#timer = setTimeout(() => void this.#beat(), Math.max(this.#dueAtMs - performance.now(), 0));
   }
 
@@ -197,7 +195,7 @@ export class Leases {
   }
 
   #warn(error: unknown): void {
-    if (!this.#warned && !this.#link.closed) this.#link.logger.warn(`a heartbeat failed: ${messageOf(error)}`);
+    if (!this.#warned && !this.link.closed) this.link.logger.warn(`a heartbeat failed: ${messageOf(error)}`);
     this.#warned = true;
   }
 }

@@ -1,5 +1,4 @@
 import { randomBytes } from "node:crypto";
-import type { Cipher } from "../encryption/cipher.js";
 import { untraced } from "../hooks/opentelemetry.js";
 import {
   ActaError,
@@ -39,8 +38,6 @@ interface WorkerState {
 /** A worker's requests. They are retried until it has stopped: an outage must not fail a job or discard its result. */
 export class Link {
   readonly logger: Logger;
-  readonly cipher: Cipher;
-  readonly http: Http;
   readonly #scope: Scope;
 
   static open(http: Http, queue: string, robot: string, { graceMs = Infinity, hasReachedServer = false } = {}): Link {
@@ -50,15 +47,13 @@ export class Link {
   }
 
   private constructor(
-    http: Http,
+    readonly http: Http,
     readonly queue: string,
     readonly robot: string,
     readonly worker: WorkerState,
   ) {
-    this.http = http;
     this.#scope = { signal: worker.lifetime.signal };
     this.logger = http.logger;
-    this.cipher = http.cipher;
   }
 
   forQueue(queue: string): Link {
@@ -103,12 +98,6 @@ export class Link {
     const headers = { "acta-worker": this.worker.id };
     const request: Request = { method: "POST", path: "/workers/stopping", body: "{}", headers, retry: NO_RETRY };
     this.sendUntraced(request, scope).catch(() => undefined);
-  }
-
-  /** Hears when a call of the worker's client waits for the server. Returns a function that ends this. */
-  onClientOutage(listener: (waitedMs: number) => void): () => void {
-    this.http.outageListeners.add(listener);
-    return () => void this.http.outageListeners.delete(listener);
   }
 
   /**

@@ -12,7 +12,7 @@ import {
 } from "../model/errors.js";
 import { BusinessError, SystemError } from "../model/failures.js";
 import { clip, encode, withMember } from "../model/json.js";
-import { hasCause, messageOf, nameOf, peek, traceOf } from "../model/thrown.js";
+import { hasCause, messageOf, nameOf, orElse, peek, traceOf } from "../model/thrown.js";
 import { formatMoment } from "../model/time.js";
 import type { Wire } from "../model/wire.js";
 import { isTermination } from "./signals.js";
@@ -78,6 +78,11 @@ export function settlementOf({ id, fence }: { id: string; fence: number }, { jso
   return `{"id":${JSON.stringify(id)},"fence":${fence},${report}${json.slice(1)}`;
 }
 
+/** The body of a request that sends these settlements, and may claim further jobs. */
+export function settleBody(robot: string, settlements: string[], claim?: object): string {
+  return withMember({ robot, claim }, "settlements", `[${settlements.join()}]`);
+}
+
 export function withoutKey(why: string): Outcome {
   const json = JSON.stringify({ outcome: "release", reason: "missing-key", message: clip(why, MAX_TEXT_BYTES) });
   return { name: "release", json, missingKey: why };
@@ -120,7 +125,7 @@ function unsavable(message: string): Outcome {
 }
 
 /** A short snooze, for a job that this worker cannot continue with this server. */
-export function postponed(nowMs: number): Outcome {
+function postponed(nowMs: number): Outcome {
   return plain({ outcome: "snooze", until: formatMoment(POSTPONE_MS, nowMs) });
 }
 
@@ -168,18 +173,14 @@ export function fromError(error: unknown): Outcome {
   const outcome = peek(() => failureOf(error));
   if (outcome.failure?.kind !== "system") return outcome;
   if (hasCause(error, (cause) => cause instanceof UnavailableError)) return withFacts(outcome, { origin: "ledger" });
-  return peek(() => isTermination(error)) ? withFacts(outcome, { origin: "signal" }) : outcome;
+  return peek(() => orElse(() => isTermination(error), false)) ? withFacts(outcome, { origin: "signal" }) : outcome;
 }
 
 function failureOf(error: unknown): Outcome {
   try {
     if (error instanceof BusinessError) {
-      return failed({
-        kind: "business",
-        message: error.message || error.name,
-        code: error.code,
-        details: error.details,
-      });
+      const { message, code, details } = error;
+      return failed({ kind: "business", message: message || error.name, code, details });
     }
     const name = nameOf(error);
     const traceback = { traceback: clip(traceOf(error), MAX_TEXT_BYTES) };

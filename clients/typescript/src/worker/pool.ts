@@ -4,7 +4,7 @@
 // request. The poller long-polls for the slots that stayed empty, so a result never waits behind a poll.
 
 import { ShutdownError } from "../model/errors.js";
-import { startTimer } from "../model/time.js";
+import { within } from "../runtime/bounds.js";
 import { clearImmediate, performance, setImmediate } from "../runtime/timers.js";
 import { Ahead } from "./ahead.js";
 import type { Attempt } from "./attempt.js";
@@ -52,9 +52,6 @@ export interface Runner {
 export class Pool {
   /** Final once `run` has ended. */
   jobsAtStop: JobsAtStop = "none";
-  readonly #queueWorkers: QueueWorkers;
-  readonly #intake: Intake;
-  readonly #options: PoolOptions;
   readonly #runner: Runner;
   readonly #collector: Collector;
   /** Set if it has prefetch or batches. */
@@ -77,10 +74,11 @@ export class Pool {
   #wakePoller: (() => void) | undefined;
   #wakeRun: (() => void) | undefined;
 
-  constructor(queueWorkers: QueueWorkers, intake: Intake, options: PoolOptions) {
-    this.#queueWorkers = queueWorkers;
-    this.#intake = intake;
-    this.#options = options;
+  constructor(
+    private readonly queueWorkers: QueueWorkers,
+    private readonly intake: Intake,
+    private readonly options: PoolOptions,
+  ) {
     this.#slots = options.concurrency + options.prefetch;
     this.#runner = options.runner(this);
     this.#collector = new Collector(intake, {
@@ -113,27 +111,31 @@ export class Pool {
     this.#runner.open?.();
     void this.#poll();
     await this.#until(() => this.#stopping, Infinity);
-    const { graceMs } = this.#options;
+    const { graceMs } = this.options;
     await (graceMs === "none" ? this.#dropRunning() : this.#awaitRunning(graceMs));
     for (const settler of this.#settlers.values()) settler.close();
-    this.#intake.close();
-    this.#giveBackRunning();
-    await Promise.all([this.#runner.close?.(), this.#queueWorkers.close()]);
+    this.intake.close();
+    // The jobs whose handlers have not stopped are given back. Those handlers end only with the process.
+    for (const call of this.#running) {
+      call.endUnstopped();
+      unwatchBlocks(call);
+    }
+    await Promise.all([this.#runner.close?.(), this.queueWorkers.close()]);
     if (this.#failure) throw this.#failure.error;
   }
 
   stop(): void {
     if (this.#stopping) return;
     this.#stopping = true;
-    this.#intake.stop();
-    this.#collector.closeAll();
+    this.intake.stop();
+    this.#collector.closeWhere(() => true);
     for (const work of this.#ready.splice(0)) this.#release(work, true);
     this.#changed();
   }
 
   /** Stops, and has `run` throw this. */
   fail(error: unknown): void {
-    if (!this.#queueWorkers.link.closed) this.#failure ??= { error };
+    if (!this.queueWorkers.link.closed) this.#failure ??= { error };
     this.stop();
   }
 
@@ -171,7 +173,7 @@ export class Pool {
   }
 
   get #hasRoom(): boolean {
-    return this.#running.size + this.#withheld < this.#options.concurrency;
+    return this.#running.size + this.#withheld < this.options.concurrency;
   }
 
   get #hasSlotlessWork(): boolean {
@@ -200,24 +202,11 @@ export class Pool {
     await this.#until(() => !this.#polling && !this.#hasSlotlessWork, ABORT_MS);
   }
 
-  /** Gives back the jobs whose handlers have not stopped. Those end only with the process. */
-  #giveBackRunning(): void {
-    for (const call of this.#running) {
-      call.endUnstopped();
-      unwatchBlocks(call);
-    }
-  }
-
-  #until(condition: () => boolean, timeoutMs: number): Promise<boolean> {
-    return new Promise((resolve) => {
-      const cancel = startTimer(timeoutMs, () => resolve(false));
-      this.#wakeRun = () => {
-        if (!condition()) return;
-        cancel();
-        resolve(true);
-      };
-      this.#wakeRun();
-    });
+  #until(condition: () => boolean, timeoutMs: number): Promise<true | void> {
+    const { promise, resolve } = Promise.withResolvers<true>();
+    this.#wakeRun = () => condition() && resolve(true);
+    this.#wakeRun();
+    return within(timeoutMs, promise);
   }
 
   async #poll(): Promise<void> {
@@ -235,7 +224,7 @@ export class Pool {
   }
 
   async #claim(free: number): Promise<void> {
-    const intake = this.#intake;
+    const { intake } = this;
     const endsWhenIdle = intake.idleMs !== Infinity;
     const mayFinish = endsWhenIdle && this.#occupied === 0 && !this.#hasSlotlessWork;
     this.#promised = free;
@@ -260,7 +249,7 @@ export class Pool {
 
   #accept(delivery: Delivery, filling: Group | undefined): void {
     const { queueWorker, attempts } = delivery;
-    if (this.#stopping || !this.#queueWorkers.mayClaim(queueWorker)) return this.#release(delivery, false);
+    if (this.#stopping || !this.queueWorkers.mayClaim(queueWorker)) return this.#release(delivery, false);
     this.#ahead?.noteDelivery(delivery);
     const batched = [];
     const singles = [];
@@ -279,7 +268,7 @@ export class Pool {
   #dispatch(work: Work): void {
     // A timeout counts from the claim, so such a job must not wait for a handler.
     const isTimed = work.attempts.some(({ timeoutAtMs }) => timeoutAtMs !== undefined);
-    if (isTimed) this.#slots = this.#options.concurrency;
+    if (isTimed) this.#slots = this.options.concurrency;
     if (this.#stopping) this.#release(work, true);
     else if (this.#ahead?.awaitsAnswer) this.#ready.push(work);
     else if (this.#hasRoom) this.#start(work);
@@ -289,7 +278,7 @@ export class Pool {
 
   /** Releases the waiting jobs that are held back, and dispatches the others again. */
   #review(): void {
-    this.#collector.closeHeldBack();
+    this.#collector.closeWhere(({ isHeldBack }) => isHeldBack);
     for (const work of this.#ready.splice(0)) {
       const attempts = this.#sift(work);
       if (attempts.length > 0) this.#dispatch({ queueWorker: work.queueWorker, route: work.route, attempts });
@@ -339,15 +328,15 @@ export class Pool {
   }
 
   #gather(mayGrow = this.#running.size + this.#ready.length > 0): void {
-    if (!this.#queueWorkers.link.closed) for (const settler of this.#settlers.values()) settler.gather(mayGrow);
+    if (!this.queueWorkers.link.closed) for (const settler of this.#settlers.values()) settler.gather(mayGrow);
   }
 
   #settle(queueWorker: QueueWorker, wave: Attempt[], freed: number): Promise<Delivery | undefined> {
-    this.#intake.beforeSettling(wave);
-    const mayClaim = !this.#stopping && !this.#intake.isFutile;
+    this.intake.beforeSettling(wave);
+    const mayClaim = !this.#stopping && !this.intake.isFutile;
     // The other free slots are the poller's.
     const room = mayClaim ? freed - Math.max(this.#occupied - this.#slots, 0) - this.#collector.waiting : 0;
-    const sent = this.#queueWorkers.settle(queueWorker, wave, room).catch((error: unknown) => void this.fail(error));
+    const sent = this.queueWorkers.settle(queueWorker, wave, room).catch((error: unknown) => void this.fail(error));
     return this.#ahead ? sent.finally(() => this.#ahead?.noteSettled(wave)) : sent;
   }
 }

@@ -4,11 +4,11 @@ import type { Wire } from "../model/wire.js";
 import { performance } from "../runtime/timers.js";
 import { get } from "../transport/http.js";
 import type { Attempt } from "./attempt.js";
-import { Claim, Claims, PROTOCOL, type SendOptions } from "./claims.js";
+import { Claim, Claims, type SendOptions } from "./claims.js";
 import type { Handlers, Route } from "./handlers.js";
 import { Leases, type Terms } from "./leases.js";
 import { CLAIMS_AHEAD, isRefusedBody, type Link } from "./link.js";
-import { RELEASE, replacement } from "./outcome.js";
+import { RELEASE, replacement, settleBody } from "./outcome.js";
 import { logOutcome } from "./outcome-log.js";
 import type { Standby } from "./standby.js";
 
@@ -30,7 +30,6 @@ export class QueueWorker {
   verdict: Wire<"Verdict"> | undefined;
   #verdictAtMs = 0;
   #warnedOfOtherQueues = false;
-  readonly #terms: Terms;
   readonly #claims: Claims<Wanted>;
   /** Whether the next jobs are likely to fit into whole batches. */
   #expectsWholeBatches = false;
@@ -38,10 +37,9 @@ export class QueueWorker {
   constructor(
     readonly link: Link,
     private readonly handlers: Handlers,
-    terms: Terms,
+    private readonly terms: Terms,
     standby?: Standby,
   ) {
-    this.#terms = terms;
     this.#claims = new Claims(link);
     this.leases = new Leases(link, terms.lease);
     this.leases.start(terms, standby);
@@ -53,15 +51,19 @@ export class QueueWorker {
 
   /** What to claim for this many slots: a job for each, or a batch for each if the queue has no other handler. */
   wanted(slots: number): Wanted {
-    const { names } = this.#terms;
+    const { names } = this.terms;
     const size = names?.length === 1 && this.handlers.find(this.link.queue, names[0]).batch?.size;
     if (!size || !this.#expectsWholeBatches) return { count: slots, names };
     return { count: Math.min(slots, Math.floor(MAX_BATCHED_PER_CLAIM / size)) * size, names };
   }
 
   /** Claims with a long poll of `waitMs`. */
-  claim(wanted: Wanted, waitMs: number, sendOptions: SendOptions, explain?: Wire<"Explain">): Promise<Attempt[]> {
-    return this.#poll(new Claim(wanted), waitMs, sendOptions, explain);
+  async poll(claim: Claim<Wanted>, waitMs: number, sendOptions: SendOptions): Promise<Attempt[]> {
+    const [path, fields] = [`/queues/${this.link.queue}/claim`, this.#claimFields(claim)];
+    const { body, attempts } = await this.#claims.poll<Wire<"Claimed">>(path, claim, fields, waitMs, sendOptions);
+    if (sendOptions.explain && attempts.length === 0) this.noteVerdict(body?.verdicts?.[0]);
+    this.receive(attempts);
+    return attempts;
   }
 
   /** Keeps the verdict on an empty claim, and warns of what is new in it. */
@@ -122,7 +124,7 @@ export class QueueWorker {
     const finished = [...this.leases.held].filter(({ outcome }) => outcome);
     if (finished.length > 0) await this.settle(finished, 0, sendOptions);
     for (const claim of [...this.#claims.unanswered]) {
-      const attempts = await this.#poll(claim, 0, sendOptions);
+      const attempts = await this.poll(claim, 0, sendOptions);
       if (attempts.length > 0) await this.settle(attempts, 0, sendOptions);
     }
     await this.leases.renew([], { retry: sendOptions.retry }, sendOptions.scope);
@@ -134,33 +136,6 @@ export class QueueWorker {
     if (held.size > 0) this.link.logger.warn(`${held.size} unsettled jobs will run again when their leases expire`);
   }
 
-  async #poll(
-    claim: Claim<Wanted>,
-    waitMs: number,
-    sendOptions: SendOptions,
-    explain?: Wire<"Explain">,
-  ): Promise<Attempt[]> {
-    const body: Wire<"ClaimRequest"> = {
-      robot: this.link.robot,
-      ...this.#claimFields(claim),
-      wait: `${Math.ceil(waitMs)}ms`,
-      explain,
-      protocol: PROTOCOL,
-    };
-    const reply = await this.#claims.post<Wire<"Claimed"> | undefined>(
-      `/queues/${this.link.queue}/claim`,
-      JSON.stringify(body),
-      claim,
-      {
-        ...sendOptions,
-        heldMs: waitMs,
-      },
-    );
-    if (explain && reply.attempts.length === 0) this.noteVerdict(reply.body?.verdicts?.[0]);
-    this.receive(reply.attempts);
-    return reply.attempts;
-  }
-
   async #settle(
     wave: readonly Attempt[],
     slots: number,
@@ -169,14 +144,9 @@ export class QueueWorker {
   ): Promise<Attempt[]> {
     const claim = slots > 0 ? new Claim(this.wanted(slots)) : undefined;
     const settlements = wave.map((attempt) => attempt.settlement());
-    const next = claim ? `,"claim":${JSON.stringify(this.#claimFields(claim))}` : "";
-    const body = `{"robot":${JSON.stringify(this.link.robot)},"settlements":[${settlements.join()}]${next}}`;
-    const reply = await this.#claims.post<Wire<"Settled">>(
-      `/queues/${this.link.queue}/settle`,
-      body,
-      claim,
-      this.link.claimsAhead ? { ...sendOptions, headers: CLAIMS_AHEAD } : sendOptions,
-    );
+    const body = settleBody(this.link.robot, settlements, claim && this.#claimFields(claim));
+    const options = this.link.claimsAhead ? { ...sendOptions, headers: CLAIMS_AHEAD } : sendOptions;
+    const reply = await this.#claims.post<Wire<"Settled">>(`/queues/${this.link.queue}/settle`, body, claim, options);
     if (claim) this.receive(reply.attempts);
 
     const invalid: Attempt[] = [];
@@ -207,6 +177,6 @@ export class QueueWorker {
   }
 
   #claimFields({ fields: { count, names } }: Claim<Wanted>): Omit<Wire<"ClaimRequest">, "robot" | "wait"> {
-    return { count, lease: this.#terms.lease, names };
+    return { count, lease: this.terms.lease, names };
   }
 }

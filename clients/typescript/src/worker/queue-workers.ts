@@ -6,8 +6,9 @@ import type { Wire } from "../model/wire.js";
 import type { Declaration } from "../producing/schedules.js";
 import { bounded } from "../runtime/bounds.js";
 import { performance } from "../runtime/timers.js";
+import type { Http } from "../transport/http.js";
 import type { Attempt } from "./attempt.js";
-import { Claim, Claims, PROTOCOL, type SendOptions } from "./claims.js";
+import { Claim, Claims, type SendOptions } from "./claims.js";
 import { FAILURE_SUFFIX, type Handlers } from "./handlers.js";
 import { type Link, NO_RETRY } from "./link.js";
 import { Order, type Weights } from "./order.js";
@@ -20,11 +21,17 @@ export interface Delivery {
   attempts: Attempt[];
 }
 
-export interface QueueWorkersOptions {
+/** What a child process or the test kit needs to run a worker's handlers. */
+export interface Parts {
+  http: Http;
   weights: Weights;
   handlers: Handlers;
   schedules: Declaration[];
   lease: string | undefined;
+  graceMs: number;
+}
+
+interface QueueWorkersOptions extends Parts {
   concurrency: number;
   standby?: Standby;
   /** How long a failure queue stays last in the order after it was empty. */
@@ -58,7 +65,6 @@ function explainRefusal({ name }: Declaration, error: unknown): never {
 
 export class QueueWorkers {
   readonly all: QueueWorker[] = [];
-  readonly #options: QueueWorkersOptions;
   readonly #order: Order<QueueWorker>;
   readonly #claims: Claims<Entries>;
   readonly #unregistered: Set<string>;
@@ -67,10 +73,9 @@ export class QueueWorkers {
 
   constructor(
     readonly link: Link,
-    options: QueueWorkersOptions,
+    private readonly options: QueueWorkersOptions,
   ) {
     const { weights, handlers, lease, concurrency, standby, failureIntervalMs = FAILURE_INTERVAL_MS } = options;
-    this.#options = options;
     this.#order = new Order(failureIntervalMs);
     this.#claims = new Claims(link);
     this.#unregistered = new Set(handlers.watched);
@@ -90,11 +95,9 @@ export class QueueWorkers {
    */
   async register({ retry, scope, headers }: SendOptions): Promise<void> {
     for (const queue of this.#unregistered) {
-      const body = JSON.stringify({ names: this.#options.handlers.names(queue + FAILURE_SUFFIX) });
-      await this.link.sendUntraced(
-        { method: "POST", path: `/queues/${queue}/on-failure`, body, retry, headers },
-        scope,
-      );
+      const body = JSON.stringify({ names: this.options.handlers.names(queue + FAILURE_SUFFIX) });
+      const path = `/queues/${queue}/on-failure`;
+      await this.link.sendUntraced({ method: "POST", path, body, retry, headers }, scope);
       this.#unregistered.delete(queue);
     }
     for (const schedule of this.#unstored) {
@@ -118,21 +121,17 @@ export class QueueWorkers {
    * Claims for this many slots from the first queue that has jobs, with a long poll of `waitMs`. With `explain`, an empty
    * claim leaves a verdict with each queue's worker. Without, it does so only as often as the warnings need.
    */
-  async claim(
-    slots: number,
-    waitMs: number,
-    sendOptions: SendOptions,
-    explain?: Wire<"Explain">,
-  ): Promise<Delivery | undefined> {
+  async claim(slots: number, waitMs: number, given: SendOptions): Promise<Delivery | undefined> {
     const order = this.#allowed();
     const [first] = order;
     if (!first) return undefined;
-    if (!explain) sendOptions = { ...sendOptions, keepsPolling: true };
-    if (performance.now() >= this.#reasonsDueAtMs) explain ??= "reasons";
+    const explain = given.explain ?? (performance.now() >= this.#reasonsDueAtMs ? "reasons" : undefined);
+    const sendOptions = { ...given, explain, keepsPolling: !given.explain };
+    const entryOf = (each: QueueWorker) => ({ queue: each.link.queue, ...each.wanted(slots) });
     const { queueWorker = first, attempts } =
       order.length === 1
-        ? { queueWorker: first, attempts: await first.claim(first.wanted(slots), waitMs, sendOptions, explain) }
-        : await this.#claimFromAll(order, slots, waitMs, sendOptions, explain);
+        ? { attempts: await first.poll(new Claim(first.wanted(slots)), waitMs, sendOptions) }
+        : await this.#pollAll(new Claim(order.map(entryOf)), waitMs, sendOptions);
     // A verdict on one queue costs little, so the worker keeps asking until it has warned of a suspension.
     const keepsAsking = order.length === 1 && first.verdict?.suspensions.length === 0;
     if (attempts.length > 0 || keepsAsking) this.#reasonsDueAtMs = 0;
@@ -141,27 +140,11 @@ export class QueueWorkers {
     return this.#note(order, queueWorker, attempts);
   }
 
-  async #claimFromAll(
-    order: readonly QueueWorker[],
-    slots: number,
-    waitMs: number,
-    sendOptions: SendOptions,
-    explain?: Wire<"Explain">,
-  ) {
-    const entries = order.map((queueWorker) => ({ queue: queueWorker.link.queue, ...queueWorker.wanted(slots) }));
-    const answer = await this.#pollAll(new Claim(entries), waitMs, sendOptions, explain);
-    if (explain && answer.attempts.length === 0)
-      for (const asked of order) asked.noteVerdict(answer.verdicts?.find(({ queue }) => queue === asked.link.queue));
-    return answer;
-  }
-
   /** Claims more jobs for a batch. */
   async claimNamed(queueWorker: QueueWorker, name: string, count: number, waitMs: number, sendOptions: SendOptions) {
-    return this.#note(
-      [queueWorker],
-      queueWorker,
-      await queueWorker.claim({ count, names: [name] }, waitMs, { ...sendOptions, keepsPolling: true }),
-    );
+    const claim = new Claim({ count, names: [name] });
+    const attempts = await queueWorker.poll(claim, waitMs, { ...sendOptions, keepsPolling: true });
+    return this.#note([queueWorker], queueWorker, attempts);
   }
 
   /** Settles a wave. If its queue is first in the order, the same request claims for this many slots. */
@@ -177,7 +160,7 @@ export class QueueWorkers {
   abandon(): void {
     this.link.close();
     for (const { leases } of this.all) leases.stop();
-    void this.#options.standby?.close();
+    void this.options.standby?.close();
   }
 
   /** Tries once to send what is pending. */
@@ -211,30 +194,20 @@ export class QueueWorkers {
     return delivery;
   }
 
-  async #pollAll(claim: Claim<Entries>, waitMs: number, sendOptions: SendOptions, explain?: Wire<"Explain">) {
-    const { robot } = this.link;
-    const fields: Wire<"QueuesClaimRequest"> = {
-      robot,
-      queues: claim.fields,
-      lease: this.#options.lease,
-      wait: `${Math.ceil(waitMs)}ms`,
-      explain,
-      protocol: PROTOCOL,
-    };
-    const { body, attempts } = await this.#claims.post<Wire<"ClaimedFromQueue"> | undefined>(
-      "/claim",
-      JSON.stringify(fields),
-      claim,
-      {
-        ...sendOptions,
-        heldMs: waitMs,
-      },
-    );
-    const queueWorker = this.all.find(({ link }) => link.queue === body?.queue);
+  async #pollAll(claim: Claim<Entries>, waitMs: number, sendOptions: SendOptions) {
+    const fields = { queues: claim.fields, lease: this.options.lease } satisfies Partial<Wire<"QueuesClaimRequest">>;
+    const reply = await this.#claims.poll<Wire<"ClaimedFromQueue">>("/claim", claim, fields, waitMs, sendOptions);
+    const { body, attempts } = reply;
+    const workerOf = (queue: unknown) => this.all.find(({ link }) => link.queue === queue);
+    const queueWorker = workerOf(body?.queue);
     if (body && !queueWorker)
       throw new ActaError(`the server sent jobs of ${body.queue}, which this worker does not serve`);
     queueWorker?.receive(attempts);
-    return { queueWorker, attempts, verdicts: body?.verdicts };
+    if (sendOptions.explain && attempts.length === 0) {
+      for (const { queue } of claim.fields)
+        workerOf(queue)?.noteVerdict(body?.verdicts?.find((verdict) => verdict.queue === queue));
+    }
+    return { queueWorker, attempts };
   }
 
   async #releaseUnanswered(sendOptions: SendOptions): Promise<void> {

@@ -235,7 +235,7 @@ export class Run {
   /** A damaged value fails the job, and a missing key leaves it for another worker, even if the handler catches that. */
   decrypt(what: string, stored: unknown): unknown {
     try {
-      return this.queueWorker.link.cipher.decrypt(what, stored);
+      return this.queueWorker.link.http.cipher.decrypt(what, stored);
     } catch (error) {
       if (!(error instanceof DecryptionError)) throw error;
       if (error.reason === "damaged") return this.#fail(new BusinessError(error.message, { code: "undecryptable" }));
@@ -273,7 +273,7 @@ export class Run {
   }
 
   succeed(output: unknown): Promise<void> {
-    return this.end(succeeded(output, this.queueWorker.link.cipher, this.attempt.id));
+    return this.end(succeeded(output, this.queueWorker.link.http.cipher, this.attempt.id));
   }
 
   fail(error: unknown): Promise<void> {

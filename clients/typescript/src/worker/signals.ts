@@ -89,13 +89,9 @@ function raiseWhenDone(received: Received, endMs: number): void {
 
 /** Whether this is the error of a program that a termination signal has ended. */
 export function isTermination(error: unknown): boolean {
-  try {
-    // `execFile` reports `code`, and `execFileSync` `status`. They set `killed` if the signal was their own.
-    const { signal, code, status, killed } = error as Record<string, unknown>;
-    return !killed && (SIGNALS.includes(signal as NodeJS.Signals) || SIGNAL_CODES.includes(status ?? code));
-  } catch {
-    return false;
-  }
+  // `execFile` reports `code`, and `execFileSync` `status`. They set `killed` if the signal was their own.
+  const { signal, code, status, killed } = error as Record<string, unknown>;
+  return !killed && (SIGNALS.includes(signal as NodeJS.Signals) || SIGNAL_CODES.includes(status ?? code));
 }
 
 export function hasReceivedSignal(): boolean {

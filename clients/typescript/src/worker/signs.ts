@@ -3,27 +3,18 @@
 // On Linux a sign is a Unix socket, which refuses connections once its process is gone. Elsewhere it is a file that is
 // open exclusively. The Rust and Python workers use the same folders and names.
 
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import fs from "node:fs";
 import net from "node:net";
 import { hostname } from "node:os";
 import { join } from "node:path";
-import {
-  EXCLUSIVE,
-  IS_WINDOWS,
-  isPrivate,
-  orElse,
-  probeFile,
-  probeSocket,
-  signFolders,
-} from "../runtime/sign-files.js";
+import { orElse } from "../model/thrown.js";
+import { EXCLUSIVE, IS_WINDOWS, isPrivate, probeFile, probeSocket, signFolders } from "../runtime/sign-files.js";
 
 const IS_LINUX = process.platform === "linux";
 const ID = /^[0-9a-f]{13}$/;
 /** The ending of an empty file which says that the sign beside it refuses a stream only once it is dead. */
 const STREAM = ".stream";
-
-const sha256 = (text: string) => createHash("sha256").update(text).digest("hex");
 
 /** A folder may be shared with another machine, whose signs would all look dead. */
 function machine(): string {
@@ -68,7 +59,7 @@ export class Signs {
     private readonly own: string,
   ) {
     orElse(() => {
-      this.#prefix = `${sha256(`${machine()} ${place}`).slice(0, 16)}-`;
+      this.#prefix = `${hash("sha256", `${machine()} ${place}`).slice(0, 16)}-`;
       this.#folders = folders();
     }, undefined);
   }

@@ -13,7 +13,7 @@ import type { Address } from "../transport/transport.js";
 import { beat } from "./freezes.js";
 import { MAX_PER_REQUEST, MIN_TRY_MS } from "./leases.js";
 import { isRefusedBody, Link, NO_RETRY } from "./link.js";
-import { replacement, settlementOf } from "./outcome.js";
+import { replacement, settleBody, settlementOf } from "./outcome.js";
 import type { Change, Exit, Move, StandbySetUp } from "./standby.js";
 import { type Block, type CalledJob, type Ending, MAX_BLOCK_MS, sharedNowMs, StandbyJobs } from "./standby-jobs.js";
 
@@ -110,9 +110,8 @@ async function watch(): Promise<never> {
 /** The jobs are of one queue, and fit into one request. */
 async function settle(queue: string, endings: Ending[]): Promise<void> {
   const settlements = endings.map(({ job, outcome }) => settlementOf(job, outcome));
-  const body = `{"robot":${JSON.stringify(robot)},"settlements":[${settlements.join()}]}`;
   try {
-    await link().send({ method: "POST", path: `/queues/${queue}/settle`, body });
+    await link().send({ method: "POST", path: `/queues/${queue}/settle`, body: settleBody(robot, settlements) });
   } catch (error) {
     if (!isRefusedBody(error) || !endings.some(({ outcome }) => outcome.facts)) throw error;
     const why = messageOf(error);
@@ -126,8 +125,7 @@ function report(endings: Ending[], warning: (id: string) => string): void {
   if (!id) return;
   logger.warn(warning(id));
   const warn = (error: unknown) => logger.warn(`could not record the outcome of ${id}: ${messageOf(error)}`);
-  for (const queue of new Set(endings.map(({ job }) => job.queue))) {
-    const left = endings.filter(({ job }) => job.queue === queue);
+  for (const [queue, left] of Map.groupBy(endings, ({ job }) => job.queue)) {
     while (left.length > 0) settle(queue, left.splice(0, MAX_PER_REQUEST)).catch(warn);
   }
 }
@@ -139,26 +137,24 @@ function settleOverdue(block: Block): void {
   report(neighbours, () => `the event loop stays blocked, so ${neighbours.length} jobs are given back`);
 }
 
-/** Returns once the loop has moved, or another call has taken it. */
-async function witnessBlock(): Promise<void> {
-  const [seen, serial] = [Atomics.load(ticks, 0), Atomics.load(blame.candidate, 0)];
-  const startMs = performance.now();
-  for (let stillTicks = 1; ; stillTicks++) {
-    await delay(tickMs);
-    beat(blame.pulse);
-    if (Atomics.load(ticks, 0) !== seen || Atomics.load(blame.candidate, 0) !== serial) return;
-    if (stillTicks < WITNESS_TICKS) continue;
-    Atomics.store(blame.witnessed, 0, serial);
-    const frozenMs = Atomics.load(blame.pulse.frozenMs, 0);
-    settleOverdue({ serial, blockedMs: performance.now() - startMs - frozenMs, frozenMs });
+/** Each block lasts until the loop has moved, or another call has taken it. */
+async function witnessBlocks(): Promise<never> {
+  for (;;) {
+    const [seen, serial] = [Atomics.load(ticks, 0), Atomics.load(blame.candidate, 0)];
+    const startMs = performance.now();
+    for (let stillTicks = 1; ; stillTicks++) {
+      await delay(tickMs);
+      beat(blame.pulse);
+      if (Atomics.load(ticks, 0) !== seen || Atomics.load(blame.candidate, 0) !== serial) break;
+      if (stillTicks < WITNESS_TICKS) continue;
+      Atomics.store(blame.witnessed, 0, serial);
+      const frozenMs = Atomics.load(blame.pulse.frozenMs, 0);
+      settleOverdue({ serial, blockedMs: performance.now() - startMs - frozenMs, frozenMs });
+    }
   }
-}
-
-async function witness(): Promise<never> {
-  for (;;) await witnessBlock();
 }
 
 beat(blame.pulse);
 parentPort?.postMessage("started");
 void watch();
-void witness();
+void witnessBlocks();

@@ -2,9 +2,7 @@
 
 import type { Worker as Thread } from "node:worker_threads";
 import { messageOf } from "../model/thrown.js";
-import type { Logger } from "../runtime/logger.js";
 import { clearInterval, setInterval } from "../runtime/timers.js";
-import type { Http } from "../transport/http.js";
 import type { Address } from "../transport/transport.js";
 import type { Attempt } from "./attempt.js";
 import { type Blame, blame, noteProgress, sharedInteger } from "./blocks.js";
@@ -52,27 +50,29 @@ const EXIT_MS = 3000;
 
 export class Standby {
   readonly #setUp: StandbySetUp;
-  readonly #logger: Logger;
-  readonly #worker: string;
-  readonly #http: Http;
   #unfollow: (() => void) | undefined;
   #closed: Promise<void> | undefined;
-  #removed: Change["removed"] = [];
+  readonly #removed: Change["removed"] = [];
   #started: { thread: Thread | undefined; ticker: NodeJS.Timeout } | undefined;
 
-  constructor({ queue, robot, logger, worker, http }: Link, lease: string | undefined) {
-    this.#setUp = { queue, robot, lease, ticks: sharedInteger(), tickMs: TICK_MS, blame };
-    this.#logger = logger;
-    this.#worker = worker.id;
-    this.#http = http;
+  constructor(
+    private readonly link: Link,
+    lease: string | undefined,
+  ) {
+    this.#setUp = { queue: link.queue, robot: link.robot, lease, ticks: sharedInteger(), tickMs: TICK_MS, blame };
   }
 
   /** Resolves once the thread runs, or has failed. It precedes the first claim, so that no job's time is spent on it. */
   async start(): Promise<void> {
-    const thread = this.#startThread();
+    // Node's permission model can forbid threads. The worker's own heartbeats do not depend on this one.
+    const thread = startThread(STANDBY_THREAD, this.#setUp, (error) => {
+      endPulse(blame.pulse);
+      this.link.logger.warn(`leases will not be renewed while the event loop is blocked: ${messageOf(error)}`);
+    });
     this.#started = { thread, ticker: setInterval(() => this.#tick(), TICK_MS).unref() };
     if (!thread) return;
-    this.#unfollow = this.#http.transport.followAddress((address) => thread.postMessage({ address } satisfies Move));
+    const { transport } = this.link.http;
+    this.#unfollow = transport.followAddress((address) => thread.postMessage({ address } satisfies Move));
     thread.ref();
     await new Promise((resolve) => thread.once("message", resolve).once("exit", resolve));
     thread.unref();
@@ -105,7 +105,7 @@ export class Standby {
   reportExit(settles: Exit["settles"]): boolean {
     const [thread, done] = [this.#started?.thread, sharedInteger()];
     if (!thread) return false;
-    thread.postMessage({ worker: this.#worker, settles, done } satisfies Exit);
+    thread.postMessage({ worker: this.link.worker.id, settles, done } satisfies Exit);
     Atomics.wait(done, 0, 0, EXIT_MS);
     return Atomics.load(done, 0) === 1;
   }
@@ -124,16 +124,8 @@ export class Standby {
   }
 
   #post(added: HeldJob[]): void {
-    this.#started?.thread?.postMessage({ removed: this.#removed, added, ledger: this.#http.ledger } satisfies Change);
-    this.#removed = [];
-  }
-
-  /** Node's permission model can forbid threads. The worker's own heartbeats do not depend on this one. */
-  #startThread(): Thread | undefined {
-    return startThread(STANDBY_THREAD, this.#setUp, (error) => {
-      endPulse(blame.pulse);
-      this.#logger.warn(`leases will not be renewed while the event loop is blocked: ${messageOf(error)}`);
-    });
+    const change: Change = { removed: this.#removed.splice(0), added, ledger: this.link.http.ledger };
+    this.#started?.thread?.postMessage(change);
   }
 }
 

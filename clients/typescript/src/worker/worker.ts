@@ -3,7 +3,6 @@ import { type Hooks, hooksOf, type Middleware } from "../hooks/middleware.js";
 import { type Target, targetNamed, targetOf } from "../items/batch.js";
 import type { JobDefinition } from "../items/definition.js";
 import type { WithPayload } from "../items/items.js";
-import type { Fixed } from "../items/schema.js";
 import { ActaError, checkObject, refuseUnknown, ValidationError } from "../model/errors.js";
 import { bareNamesHeader, checkFlag, checkInteger, checkLabel } from "../model/names.js";
 import { type Duration, limitMs, milliseconds, span } from "../model/time.js";
@@ -25,9 +24,8 @@ import { type Load, LOADING_VARIABLE } from "./isolation/messages.js";
 import { type CheckedIsolation, checkIsolation, type Isolation } from "./isolation/options.js";
 import { Link } from "./link.js";
 import { checkQueues, type Weights, type WorkerQueues } from "./order.js";
-import type { Parts } from "./parts.js";
 import { Pool, type Runner, STOP_MS } from "./pool.js";
-import { QueueWorkers } from "./queue-workers.js";
+import { type Parts, QueueWorkers } from "./queue-workers.js";
 import type { Remainder } from "./remainder.js";
 import { Siblings } from "./siblings.js";
 import { hasReceivedSignal, stopOnSignal } from "./signals.js";
@@ -170,7 +168,7 @@ export class Worker {
   /** Handles the jobs of a definition. */
   handle<Result, Payload>(
     job: JobDefinition<unknown, Result, Payload>,
-    handler: Handler<Fixed<Payload>, Fixed<Result>>,
+    handler: Handler<NoInfer<Payload>, NoInfer<Result>>,
   ): this;
   /** Handles the jobs of a name, in each of the worker's queues. */
   handle(name: string, handler: Handler): this;
@@ -184,7 +182,7 @@ export class Worker {
   handleBatch<Result, Payload>(
     job: JobDefinition<unknown, Result, Payload>,
     options: BatchOptions,
-    handler: BatchHandler<Fixed<Payload>, Fixed<Result>>,
+    handler: BatchHandler<NoInfer<Payload>, NoInfer<Result>>,
   ): this;
   /** The same for the jobs of a name. */
   handleBatch(name: string, options: BatchOptions, handler: BatchHandler): this;
@@ -199,7 +197,7 @@ export class Worker {
    * has decided. That holds from the worker's first run on. A payload that the schema refuses is passed as it is
    * stored.
    */
-  onFailure<Payload>(job: JobDefinition<unknown, unknown, Payload>, handler: FailureHandler<Fixed<Payload>>): this;
+  onFailure<Payload>(job: JobDefinition<unknown, unknown, Payload>, handler: FailureHandler<NoInfer<Payload>>): this;
   /** The same for the jobs of a name. */
   onFailure(name: string, handler: FailureHandler): this;
   /** The same for all other jobs. */
@@ -218,7 +216,7 @@ export class Worker {
   schedule<Input>(
     job: JobDefinition<Input, unknown, unknown>,
     name: string,
-    options: Timetable & WithPayload<Fixed<Input>>,
+    options: Timetable & WithPayload<NoInfer<Input>>,
   ): this;
   /** The same for `Queue.schedule`. A worker of several queues needs the option `queue`. */
   schedule(name: string, options: NamedSchedule): this;
@@ -358,7 +356,7 @@ export class Worker {
       handlers: this.#handlers.describe(),
       reportsMemory: isolation.maxMemory !== Infinity,
     };
-    return new Isolated(pool, isolation, load, this.#concurrency, this.#http.logger, this.#http.transport);
+    return new Isolated(pool, isolation, load, this.#concurrency, this.#http);
   }
 }
 

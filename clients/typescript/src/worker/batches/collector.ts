@@ -66,14 +66,9 @@ export class Collector {
     else this.#close(group);
   }
 
-  closeAll(): void {
-    for (const group of [...this.#filling, ...this.#waiting]) this.#close(group);
-  }
-
-  /** Stops collecting for the batches that have a job which is held back. */
-  closeHeldBack(): void {
-    for (const group of [...this.#filling, ...this.#waiting])
-      if (group.attempts.some(({ isHeldBack }) => isHeldBack)) this.#close(group);
+  /** Stops collecting for the batches that have such a job. */
+  closeWhere(matches: (attempt: Attempt) => boolean): void {
+    for (const group of [...this.#filling, ...this.#waiting]) if (group.attempts.some(matches)) this.#close(group);
   }
 
   async #fill(group: Group): Promise<void> {

@@ -47,10 +47,8 @@ export async function executeBatch(call: Call): Promise<void> {
     else if (!interrupted.has(run)) await run.fail(results[index]);
   });
   if (interrupted.size > 0) ends.push(failTogether(call, [...interrupted], call.stopReason));
-  for (const wait of new Set(cutShort.values())) {
-    const affected = runs.filter((run) => cutShort.get(run) === wait);
+  for (const [wait, affected] of Map.groupBy(cutShort.keys(), (run) => cutShort.get(run) as Wait))
     ends.push(waitTogether(affected, wait));
-  }
   await Promise.all(ends);
 }
 

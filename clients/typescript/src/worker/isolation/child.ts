@@ -6,6 +6,7 @@ import { ActaError } from "../../model/errors.js";
 import { messageOf, revive } from "../../model/thrown.js";
 import { startTimer } from "../../model/time.js";
 import type { PrivateTransport } from "../../private-server/transport.js";
+import { within } from "../../runtime/bounds.js";
 import { performance, setImmediate } from "../../runtime/timers.js";
 import type { Attempt } from "../attempt.js";
 import { noteProgress } from "../blocks.js";
@@ -34,9 +35,6 @@ export class Child {
   /** Resolves with the cause of its exit, once its descendants have been killed and its reports have been read. */
   readonly exited: Promise<string>;
   readonly #process: ChildProcess;
-  readonly #isolation: CheckedIsolation;
-  /** The way to the worker's private server, which the child uses too. */
-  readonly #lent: PrivateTransport | undefined;
   /** Each child has a variable of its own, so that the children of a nested worker keep this one too. */
   readonly #marker = `ACTA_CHILD_${randomBytes(8).toString("hex")}`;
   #jobs = 0;
@@ -47,9 +45,11 @@ export class Child {
   #cause: string | undefined;
   #onReport: ((report: Report | undefined) => void) | undefined;
 
-  constructor(isolation: CheckedIsolation, lent: PrivateTransport | undefined) {
-    this.#isolation = isolation;
-    this.#lent = lent;
+  constructor(
+    private readonly isolation: CheckedIsolation,
+    /** The way to the worker's private server, which the child uses too. */
+    private readonly lent: PrivateTransport | undefined,
+  ) {
     const options = [...process.execArgv.filter(isForChildren), "--eval", CHILD_PROCESS];
     // Node's own path stands in for the script's: it exists, and no module will conclude that it is the main script.
     this.#process = spawn(process.execPath, [...options, process.execPath, ...process.argv.slice(2)], {
@@ -90,8 +90,8 @@ export class Child {
       why = "it took too long";
       this.kill();
     });
-    const lent = this.#lent;
-    const answer = this.#ask({ ...order, loan: lent && { url: lent.url(), key: lent.key() } });
+    const { lent } = this;
+    const answer = this.#ask({ ...order, loan: lent && { url: lent.url(), key: lent.server().key() } });
     void this.exited.then(lent?.followAddress((address) => this.#send({ kind: "serverMoved", address })));
     const report = await answer.finally(cancel);
     if (report?.kind === "ready") return;
@@ -101,7 +101,7 @@ export class Child {
   }
 
   async #startServer(): Promise<void> {
-    this.#send({ kind: "serverStarted", failure: await this.#lent?.start() });
+    this.#send({ kind: "serverStarted", failure: await this.lent?.server().start() });
   }
 
   /** Gives each job of the call its outcome. If the call was asked to stop, nothing of the child is left afterwards. */
@@ -146,7 +146,7 @@ export class Child {
   }
 
   async #conclude(call: Call, { jobs, hasTimedOut, memory, isDamaged }: Ended): Promise<void> {
-    const { maxJobs, maxMemory } = this.#isolation;
+    const { maxJobs, maxMemory } = this.isolation;
     this.#jobs += jobs.length;
     this.isSpent ||= this.#jobs >= maxJobs || memory > maxMemory || isDamaged;
     // The handler may have left processes behind.
@@ -181,7 +181,7 @@ export class Child {
 
   /** Waits for its exit, for a limited time. Afterwards it does not keep this process alive. */
   async waitOrDisown(): Promise<void> {
-    await new Promise<void>((resolve) => void this.exited.then(startTimer(EXIT_MS, resolve)).then(resolve));
+    await within(EXIT_MS, this.exited);
     this.#process.unref();
     this.#process.channel?.unref();
   }
@@ -198,15 +198,10 @@ export class Child {
   }
 
   /** The exit can be seen before the child's last reports. */
-  #drained(): Promise<void> {
-    return new Promise((resolve) => {
-      // The immediate lets the event loop read once more, in case it was blocked.
-      const cancel = startTimer(DRAIN_MS, () => setImmediate(resolve));
-      this.#process.once("close", () => {
-        cancel();
-        resolve();
-      });
-    });
+  async #drained(): Promise<void> {
+    const closed = new Promise<true>((resolve) => this.#process.once("close", () => resolve(true)));
+    // The immediate lets the event loop read once more, in case it was blocked.
+    if (!(await within(DRAIN_MS, closed))) await new Promise((resume) => setImmediate(resume));
   }
 
   /** Resolves with nothing if the child exits first. */

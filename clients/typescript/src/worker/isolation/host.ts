@@ -1,13 +1,7 @@
 // The inside of a child process, which makes one call at a time for an isolated worker.
 
 import { flushSpans } from "../../hooks/tracing.js";
-import {
-  type ActaError,
-  AttemptTimeoutError,
-  CancelledError,
-  LeaseLostError,
-  ShutdownError,
-} from "../../model/errors.js";
+import { AttemptTimeoutError, CancelledError, LeaseLostError, ShutdownError } from "../../model/errors.js";
 import { summarize, traceOf } from "../../model/thrown.js";
 import { performance } from "../../runtime/timers.js";
 import { Attempt } from "../attempt.js";
@@ -18,15 +12,10 @@ import { Leases } from "../leases.js";
 import { Link } from "../link.js";
 import { nameOf, origin } from "../origin.js";
 import { RELEASE } from "../outcome.js";
-import type { Parts } from "../parts.js";
+import type { Parts } from "../queue-workers.js";
 import { type JobEnd, type Load, type Order, report, type Start, type Stop } from "./messages.js";
 
-const STOP_REASONS: Partial<Record<string, new (message: string) => ActaError>> = {
-  AttemptTimeoutError,
-  CancelledError,
-  LeaseLostError,
-  ShutdownError,
-};
+const STOP_REASONS = { AttemptTimeoutError, CancelledError, LeaseLostError, ShutdownError };
 
 export class Host {
   readonly #link: Link;
@@ -88,7 +77,7 @@ export class Host {
   }
 
   #stop({ id, name, message }: Stop): void {
-    const [call, Reason] = [this.#current, STOP_REASONS[name]];
+    const [call, Reason] = [this.#current, STOP_REASONS[name as keyof typeof STOP_REASONS]];
     if (!call || !Reason) return;
     const attempt = call.isShared ? call.attempts.find((each) => each.id === id) : call.first;
     if (attempt && Reason === LeaseLostError) attempt.lost = true;

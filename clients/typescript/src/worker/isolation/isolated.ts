@@ -3,8 +3,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { messageOf } from "../../model/thrown.js";
 import { PrivateTransport } from "../../private-server/transport.js";
-import type { Logger } from "../../runtime/logger.js";
-import type { Transport } from "../../transport/transport.js";
+import type { Http } from "../../transport/http.js";
 import type { Call } from "../call.js";
 import { RELEASE } from "../outcome.js";
 import type { Pool, Runner } from "../pool.js";
@@ -27,8 +26,7 @@ export class Isolated implements Runner {
     private readonly isolation: CheckedIsolation,
     private readonly load: Load,
     private readonly concurrency: number,
-    private readonly logger: Logger,
-    private readonly transport: Transport,
+    private readonly http: Http,
   ) {}
 
   open(): void {
@@ -71,7 +69,8 @@ export class Isolated implements Runner {
   }
 
   async #loadChild(): Promise<Child> {
-    const child = new Child(this.isolation, this.transport instanceof PrivateTransport ? this.transport : undefined);
+    const { transport } = this.http;
+    const child = new Child(this.isolation, transport instanceof PrivateTransport ? transport : undefined);
     this.#children.add(child);
     void child.exited.then((cause) => this.#forget(child, cause));
     await child.load(this.load);
@@ -83,7 +82,7 @@ export class Isolated implements Runner {
   async #afterFailure(error: unknown, pauseS: number | undefined): Promise<void> {
     if (this.pool.isStopping) return;
     if (!this.#hasLoaded || !pauseS) return this.pool.fail(error);
-    this.logger.warn(`${messageOf(error)}; trying again in ${pauseS} s`);
+    this.http.logger.warn(`${messageOf(error)}; trying again in ${pauseS} s`);
     await pause(pauseS);
   }
 
@@ -91,7 +90,7 @@ export class Isolated implements Runner {
     this.#children.delete(child);
     if (!this.#idle.includes(child)) return;
     this.#idle.splice(this.#idle.indexOf(child), 1);
-    this.logger.warn(`an idle child process has died (${cause})`);
+    this.http.logger.warn(`an idle child process has died (${cause})`);
     void this.#addChild(pause(1));
   }
 }

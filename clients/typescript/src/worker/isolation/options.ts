@@ -3,6 +3,7 @@ import { isAbsolute } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { refuseUnknown, ValidationError } from "../../model/errors.js";
 import { checkInteger } from "../../model/names.js";
+import { orElse } from "../../model/thrown.js";
 
 /** Runs each handler in a child process, so that one that hangs or crashes harms no other job. */
 export interface Isolation {
@@ -36,7 +37,7 @@ export function checkIsolation(isolation: Isolation): CheckedIsolation {
   const limit = (name: "maxJobs" | "maxMemory") =>
     isolation[name] === undefined ? Infinity : checkInteger(name, isolation[name], 1, Number.MAX_SAFE_INTEGER);
   const module = isAbsolute(given) ? pathToFileURL(given).href : given;
-  const program = asProgram(module);
+  const program = orElse(() => asProgram(module), undefined);
   return {
     module: program ?? module,
     isProgram: program !== undefined,
@@ -47,11 +48,7 @@ export function checkIsolation(isolation: Isolation): CheckedIsolation {
 
 /** The URL of the running program, if this module is that. Its command may have used a link, or left out the extension. */
 function asProgram(module: string): string | undefined {
-  try {
-    const { resolve } = createRequire(module);
-    const path = resolve(fileURLToPath(module));
-    return path === resolve(process.argv[1] ?? "") ? pathToFileURL(path).href : undefined;
-  } catch {
-    return undefined;
-  }
+  const { resolve } = createRequire(module);
+  const path = resolve(fileURLToPath(module));
+  return path === resolve(process.argv[1] ?? "") ? pathToFileURL(path).href : undefined;
 }

@@ -34,10 +34,7 @@ export function placeOfCaller(): Place {
 
 /** Empty if `Error` is frozen. */
 function stackFrames(): NodeJS.CallSite[] {
-  const before = ["prepareStackTrace", "stackTraceLimit"].map((name): [string, unknown] => [
-    name,
-    Reflect.get(Error, name),
-  ]);
+  const before = ["prepareStackTrace", "stackTraceLimit"].map((name) => [name, Reflect.get(Error, name)] as const);
   Reflect.set(Error, "prepareStackTrace", (_: Error, frames: NodeJS.CallSite[]) => frames);
   Reflect.set(Error, "stackTraceLimit", Infinity);
   try {

@@ -74,12 +74,7 @@ const keyOf = (outer: string | null | undefined, name: string) => `${outer ?? ""
 export class Calls {
   /** Hears that a call outside all steps returns its outcome to the handler. */
   onReturn: (() => void) | undefined;
-  readonly #journal: Journal;
-  readonly #failures: StepFailures;
-  readonly #transactions: Transactions;
-  readonly #forks: Forks;
-  readonly #races: Races;
-  readonly #overtaken: Overtaken;
+  readonly overtaken: Overtaken;
   readonly #order: ReplayOrder;
   readonly #series = new Map<string, Series>();
   readonly #highestNumbers = new Map<string, number>();
@@ -95,30 +90,31 @@ export class Calls {
   #lastReturned: string | null = null;
   #loaded: Promise<void> | undefined;
 
-  constructor(journal: Journal, failures: StepFailures, transactions: Transactions, forks: Forks, races: Races) {
-    this.#journal = journal;
-    this.#failures = failures;
-    this.#transactions = transactions;
-    this.#forks = forks;
-    this.#races = races;
-    this.#overtaken = new Overtaken(journal);
+  constructor(
+    private readonly journal: Journal,
+    private readonly failures: StepFailures,
+    private readonly transactions: Transactions,
+    private readonly forks: Forks,
+    private readonly races: Races,
+  ) {
+    this.overtaken = new Overtaken(journal);
     this.#order = new ReplayOrder(journal);
   }
 
   /** Replays the next call of `name`, or else has `performer` make it. */
   make(name: string, performer: Performer): Promise<unknown> {
-    const { run } = this.#journal;
+    const { run } = this.journal;
     const within = stepsOf(run.attempt);
     const outer = within.at(-1);
     const key = keyOf(outer, name);
     run.throwIfDecided();
     if (isInFailedTry(run.attempt)) throw leftOver(name);
-    const use = this.#forks.use(outer, name, performer.mayBeDetached);
+    const use = this.forks.use(outer, name, performer.mayBeDetached);
     if (use.isShared || this.#open.has(key)) this.failWithClash(name);
-    const start = { key, name, within, use, late: this.#races.lateness(outer), runner: this.#races.enter(outer) };
+    const start = { key, name, within, use, late: this.races.lateness(outer), runner: this.races.enter(outer) };
     const ended = this.#make(start, performer).finally(() => {
       this.#open.delete(key);
-      this.#races.leave(start.runner);
+      this.races.leave(start.runner);
     });
     this.#open.set(key, { within, ended });
     return ended;
@@ -126,7 +122,7 @@ export class Calls {
 
   failWithClash(name: string): never {
     const [given, other] = [describeStep(name), describeStep(`${name}-1`)];
-    return this.#journal.run.failForGood(
+    return this.journal.run.failForGood(
       "step-name-clash",
       `two branches that may be parallel run a step named ${given}, so a later run could swap their results; ` +
         `give each branch or turn its own name, such as ${other}`,
@@ -147,23 +143,18 @@ export class Calls {
   async rewindInside({ id }: StepCall): Promise<void> {
     const inner = [...this.#open.values()].filter(({ within }) => within.includes(id));
     await Promise.allSettled(inner.map(({ ended }) => ended));
-    this.#failures.dropInside(id);
+    this.failures.dropInside(id);
     for (const series of this.#series.values()) {
       const within = series.calls[0]?.within;
       if (!within?.includes(id)) continue;
       series.taken = 0;
-      this.#forks.forgetInside(within.at(-1) as string);
+      this.forks.forgetInside(within.at(-1) as string);
     }
-  }
-
-  /** The handler has ended, so no race is left to lose. */
-  noteEnd(): void {
-    this.#overtaken.releaseDue();
   }
 
   async #make(start: Start, performer: Performer): Promise<unknown> {
     const { key, name, within, use } = start;
-    const { run } = this.#journal;
+    const { run } = this.journal;
     let call;
     try {
       await this.#load();
@@ -175,15 +166,15 @@ export class Calls {
       const hasSuccessor = series.taken + 1 < series.calls.length;
       // A call that was undone is no longer in the series, so its repeat may come from anywhere.
       const previous = series.calls[series.taken - 1];
-      if (previous && (use.isUnordered || this.#races.standingOf(previous.id).isStray)) this.failWithClash(name);
+      if (previous && (use.isUnordered || this.races.standingOf(previous.id).isStray)) this.failWithClash(name);
       if (use.isStray && hasSuccessor) this.failWithClash(name);
       call = series.calls[series.taken++] ??= this.#newCall(name);
       call.within = within;
-      this.#forks.recall(within.at(-1), name, call.id);
+      this.forks.recall(within.at(-1), name, call.id);
       const names = [call.id, AWAITED_PREFIX + call.id, FAILED_PREFIX + call.id];
-      this.#journal.reach(names);
-      await this.#journal.ready();
-      const isSaved = names.some((saved) => this.#journal.has(saved));
+      this.journal.reach(names);
+      await this.journal.ready();
+      const isSaved = names.some((saved) => this.journal.has(saved));
       if (!isSaved) this.#failIfInDoubt(call, series);
       if (call.doubt) this.#doubted.set(call, series);
       return await (isSaved ? this.#replay(call, start, performer) : this.#perform(call, start, performer));
@@ -199,36 +190,36 @@ export class Calls {
 
   /** After a shifted replay, a new call may repeat a loop's last turn, or be one that the first run has skipped. */
   #failIfInDoubt({ id }: StepCall, own: Series): void {
-    const { run } = this.#journal;
+    const { run } = this.journal;
     // A parallel branch may come to a new call before another has replayed everything.
-    const wasSkipped = this.#journal.isBehindAt(id) && !run.branches.haveOverlapped;
+    const wasSkipped = this.journal.isBehindAt(id) && !run.branches.haveOverlapped;
     for (const [{ doubt }, series] of this.#doubted)
       if (doubt && (wasSkipped || series === own)) run.failForGood("uncommitted", doubt);
   }
 
   async #replay(call: StepCall, { runner }: Start, performer: Performer): Promise<unknown> {
-    const journal = this.#journal;
+    const { journal } = this;
     const failure = journal.get(FAILED_PREFIX + call.id);
     const result = [call.id, AWAITED_PREFIX + call.id].find((name) => journal.has(name));
     if (isRecord(failure) && "abandonedAfter" in failure) this.#failAsAbandoned(call);
     if (result !== undefined) await performer.onReplay?.(call);
-    if (call.overtaken) await this.#overtaken.hold(runner, call.overtaken);
+    if (call.overtaken) await this.overtaken.hold(runner, call.overtaken);
     if (this.#isAheadOfOthers(call) || journal.run.branches.haveOverlapped)
       await this.#order.hold(this.#positionOf(call.id));
     // After a clash, the outcome may be another branch's.
     journal.run.throwIfDecided();
     this.#noteReturn(call);
     if (result !== undefined) return journal.get(result);
-    throw new CallError(this.#failures.replay(call, performer.errors));
+    throw new CallError(this.failures.replay(call, performer.errors));
   }
 
   async #perform(call: StepCall, { runner, late, use }: Start, performer: Performer): Promise<unknown> {
-    const journal = this.#journal;
+    const { journal } = this;
     const { id, name, within } = call;
     runner.id = id;
-    this.#races.noteIfLate(id, late, use);
-    await this.#transactions.checkRollbacks([...within, id]);
-    if (!(await this.#failures.saveBefore(within, name)))
+    this.races.noteIfLate(id, late, use);
+    await this.transactions.checkRollbacks([...within, id]);
+    if (!(await this.failures.saveBefore(within, name)))
       throw new CallError(journal.run.raised?.error ?? leftOver(name), "void");
     if (within.length > 0 && !call.isDeclared) await journal.ask(() => ({ kind: "inside", steps: [id], within }));
     call.isDeclared = true;
@@ -236,40 +227,33 @@ export class Calls {
     const error: unknown = outcome.status === "rejected" ? outcome.reason : undefined;
     if (outcome.status === "rejected" && !(error instanceof CallError && error.kind !== "void")) throw error;
     if (outcome.status === "fulfilled") journal.lastSaved = id;
-    this.#failures.dropInside(id);
+    this.failures.dropInside(id);
     this.#positions.set(id, ++this.#lastPosition);
-    if (call.overtaken) await this.#overtaken.hold(runner, call.overtaken);
+    if (call.overtaken) await this.overtaken.hold(runner, call.overtaken);
     // A new outcome must not win a race that a saved one has won before.
     if (this.#order.isActive) await this.#order.hold(this.#positionOf(id));
     this.#noteReturn(call);
     if (outcome.status === "fulfilled") return outcome.value;
     const { error: thrown, kind } = error as CallError;
-    this.#failures.add(call, thrown, performer.errors, kind === "spent");
+    this.failures.add(call, thrown, performer.errors, kind === "spent");
     throw error;
   }
 
   #noteReturn({ id, within }: StepCall): void {
-    this.#journal.pass(id);
+    this.journal.pass(id);
     if (within.length > 0) return;
     this.#lastReturned = id;
     this.onReturn?.();
   }
 
   #load(): Promise<void> {
-    return (this.#loaded ??= this.#journal.load().then(({ calls }) => this.#learn(calls)));
+    return (this.#loaded ??= this.journal.load().then(({ calls }) => this.#learn(calls)));
   }
 
   #learn(saved: Wire<"SavedCall">[]): void {
     for (const { id, name, number, within, tries, overtaken, doubt } of saved) {
-      this.#seriesOf(keyOf(within, name)).calls.push({
-        id,
-        name,
-        within: [],
-        tries,
-        isDeclared: true,
-        overtaken,
-        doubt,
-      });
+      const call = { id, name, within: [], tries, isDeclared: true, overtaken, doubt };
+      this.#seriesOf(keyOf(within, name)).calls.push(call);
       this.#highestNumbers.set(name, number);
     }
     const latestFirst = saved.toSorted((one, other) => (other.position ?? 0) - (one.position ?? 0));
@@ -277,9 +261,7 @@ export class Calls {
       if (position === null) continue;
       this.#positions.set(id, position);
       this.#lastPosition = Math.max(this.#lastPosition, position);
-      const unreached = this.#unreached.get(within) ?? [];
-      this.#unreached.set(within, unreached);
-      unreached.push(id);
+      this.#unreached.getOrInsert(within, []).push(id);
     }
   }
 
@@ -288,9 +270,7 @@ export class Calls {
   }
 
   #seriesOf(key: string): Series {
-    const series = this.#series.get(key) ?? { calls: [], taken: 0 };
-    this.#series.set(key, series);
-    return series;
+    return this.#series.getOrInsert(key, { calls: [], taken: 0 });
   }
 
   #newCall(name: string): StepCall {
@@ -303,12 +283,12 @@ export class Calls {
   #isAheadOfOthers({ id, within }: StepCall): boolean {
     const unreached = this.#unreached.get(within.at(-1) ?? null) ?? [];
     for (let first; (first = unreached.at(-1)); unreached.pop())
-      if (!this.#journal.hasReached(first)) return this.#positionOf(first) < this.#positionOf(id);
+      if (!this.journal.hasReached(first)) return this.#positionOf(first) < this.#positionOf(id);
     return false;
   }
 
   #failAsAbandoned({ name }: StepCall): never {
-    return this.#journal.run.failForGood(
+    return this.journal.run.failForGood(
       "step-abandoned",
       `a handler in another language has cancelled the step ${describeStep(name)}, which TypeScript cannot replay; ` +
         "give the step the option `timeout`, and restart the job from that step",

@@ -26,21 +26,18 @@ interface Watched extends PendingCall {
 }
 
 export class DueWaits {
-  readonly #journal: Journal;
   readonly #waits = new Set<Watched>();
   #isWatching = false;
   #hasNewWait = false;
   /** Set once these waits have thrown. */
   #suspension: Wait | undefined;
 
-  constructor(journal: Journal) {
-    this.#journal = journal;
-  }
+  constructor(private readonly journal: Journal) {}
 
   /** Returns the answer if the wait ends while other branches are busy, and otherwise suspends the handler. */
   async pass(index: number, call: PendingCall): Promise<Wire<"WaitAnswer">> {
-    const { run } = this.#journal;
-    const nowMs = this.#journal.nowMs();
+    const { run } = this.journal;
+    const nowMs = this.journal.nowMs();
     const ended = new Promise<Wire<"WaitAnswer">>((resolve, reject) => {
       this.#waits.add({ ...call, index, beganAtMs: nowMs, askedAtMs: nowMs, resolve, reject });
     });
@@ -56,7 +53,7 @@ export class DueWaits {
 
   /** Returns once this job's branches and the steps of its batch have gone as far as they can, or the wait has ended. */
   async #letOthersGo(ended: Promise<Wire<"WaitAnswer">>): Promise<Wire<"WaitAnswer"> | undefined> {
-    const { run } = this.#journal;
+    const { run } = this.journal;
     for (;;) {
       const answer = await run.branches.exhaust(ended);
       if (answer || run.wait) return answer;
@@ -73,7 +70,7 @@ export class DueWaits {
   }
 
   get #isNeeded(): boolean {
-    const { attempt, call, queueWorker, wait } = this.#journal.run;
+    const { attempt, call, queueWorker, wait } = this.journal.run;
     if (this.#waits.size === 0 || attempt.outcome || queueWorker.link.closed) return false;
     return !wait || !call.stopReason;
   }
@@ -83,19 +80,19 @@ export class DueWaits {
     for (;;) {
       await new Promise((resume) => setTimeout(resume, TICK_MS));
       if (!this.#isNeeded) break;
-      const suspension = this.#journal.run.wait;
+      const suspension = this.journal.run.wait;
       // Most runs end just after their last question, and need no poll.
-      if (this.#hasNewWait || this.#journal.isAsking) this.#hasNewWait = false;
+      if (this.#hasNewWait || this.journal.isAsking) this.#hasNewWait = false;
       else if (suspension) await untraced(() => this.#watchSuspended(suspension));
-      else await untraced(() => this.#journal.run.branches.during(this.#endDueWaits()));
+      else await untraced(() => this.journal.run.branches.during(this.#endDueWaits()));
     }
     this.#isWatching = false;
   }
 
   async #endDueWaits(): Promise<void> {
-    const { attempt, call } = this.#journal.run;
+    const { attempt, call } = this.journal.run;
     const chosen = this.#choose();
-    for (const { beganAtMs } of this.#waits) call.onHeldWait?.(attempt, this.#journal.nowMs() - beganAtMs);
+    for (const { beganAtMs } of this.#waits) call.onHeldWait?.(attempt, this.journal.nowMs() - beganAtMs);
     if (chosen.length === 0) return;
     const signals = [...this.#waits].filter(({ kind }) => kind === "signal");
     const others = chosen.filter(({ kind }) => kind !== "signal");
@@ -108,7 +105,7 @@ export class DueWaits {
     let hasEnded = false;
     for (const wait of waits) {
       try {
-        await this.#journal.ready();
+        await this.journal.ready();
         const answer = await this.#poll(wait);
         if (!answer) continue;
         wait.resolve(answer);
@@ -126,7 +123,7 @@ export class DueWaits {
    * tells it from one that is cleaning up, so both get the grace period.
    */
   async #watchSuspended(suspension: Wait): Promise<void> {
-    const { attempt, call, queueWorker } = this.#journal.run;
+    const { attempt, call, queueWorker } = this.journal.run;
     if (!call.isPastGrace || !(await this.#mayBeDue(suspension)) || !this.#isNeeded) return;
     const message = `${attempt.id} is waiting, although its handler has not ended in the grace period after the wait threw`;
     queueWorker.link.logger.warn(message);
@@ -138,14 +135,14 @@ export class DueWaits {
   }
 
   async #mayBeDue(suspension: Wait): Promise<boolean> {
-    if (this.#journal.run.call.testGraceMs !== undefined) return true;
+    if (this.journal.run.call.testGraceMs !== undefined) return true;
     // Something else has suspended the job, such as a hold, so these waits do not decide when it runs again.
     if (suspension !== this.#suspension) return true;
     const chosen = this.#choose();
     if (chosen.some((wait) => this.#hasExpired(wait))) return true;
     for (const wait of chosen) {
       // The ledger does not wake a job for a signal that it has handed over, so the next run must follow at once.
-      suspension.outcome = this.#outcome({ until: new Date(this.#journal.nowMs()).toISOString() });
+      suspension.outcome = this.#outcome({ until: new Date(this.journal.nowMs()).toISOString() });
       // A poll that has failed may have taken the signal too.
       if (await this.#poll(wait).catch(() => true)) return true;
       suspension.outcome = this.#outcome();
@@ -158,18 +155,18 @@ export class DueWaits {
   #choose(): Watched[] {
     return [...this.#waits].filter((wait) => {
       const intervalMs = Math.max(Math.min((wait.askedAtMs - wait.beganAtMs) / 10, MAX_POLL_MS), TICK_MS);
-      return this.#hasExpired(wait) || (wait.kind !== "sleep" && this.#journal.nowMs() - wait.askedAtMs >= intervalMs);
+      return this.#hasExpired(wait) || (wait.kind !== "sleep" && this.journal.nowMs() - wait.askedAtMs >= intervalMs);
     });
   }
 
   #hasExpired({ pending: { until } }: Watched): boolean {
-    return until ? Date.parse(until) <= this.#journal.nowMs() : false;
+    return until ? Date.parse(until) <= this.journal.nowMs() : false;
   }
 
   /** Returns the answer if the wait is over. */
   async #poll(wait: Watched): Promise<Wire<"WaitAnswer"> | undefined> {
     const answer = await wait.poll();
-    wait.askedAtMs = this.#journal.nowMs();
+    wait.askedAtMs = this.journal.nowMs();
     return answer.pending ? undefined : answer;
   }
 }

@@ -36,7 +36,8 @@ export class Durable implements Ending {
   }
 
   begin(): void {
-    this.#calls.noteEnd();
+    // The handler has ended, so no race is left to lose.
+    this.#calls.overtaken.releaseDue();
   }
 
   async prepare(outcome: "succeeded" | "wait"): Promise<void> {

@@ -1,7 +1,7 @@
 // The data of an error as JSON that gives back exactly the same data. What cannot be given back is left out whole.
 
 import { types } from "node:util";
-import { isRecord } from "../../model/json.js";
+import { isInstance, isRecord } from "../../model/json.js";
 
 /** `Described` is how an error is saved. */
 export type Data<Described> =
@@ -77,8 +77,7 @@ export class Packer<Described> {
     if (types.isDate(value)) return { type: "date", text: String(value.getTime()) };
     if (Array.isArray(value)) return Array.from(value, (member) => this.#pack(member));
     // An instance has methods, and that of an HTTP client has credentials.
-    const prototype: unknown = Object.getPrototypeOf(value);
-    if (prototype !== null && Object.getPrototypeOf(prototype) !== null) throw new Unsavable();
+    if (isInstance(value)) throw new Unsavable();
     return { members: Object.entries(value).map(([key, member]) => [this.#pack(key) as string, this.#pack(member)]) };
   }
 }

@@ -26,21 +26,19 @@ export interface Spawn {
 }
 
 export class Family {
-  readonly #journal: Journal;
-  readonly #calls: Calls;
   readonly #spawns: Promise<Wire<"Spawned">>[] = [];
   /** The most children that a wait has covered of which some have not succeeded, and the most that were looked at. */
   #troubled = 0;
   #seen = 0;
 
-  constructor(journal: Journal, calls: Calls) {
-    this.#journal = journal;
-    this.#calls = calls;
-  }
+  constructor(
+    private readonly journal: Journal,
+    private readonly calls: Calls,
+  ) {}
 
   spawn(step: string, spawn: Spawn): Promise<Wire<"Spawned">> {
     const performer = { errors: spawn.errors, perform: (call: StepCall) => this.#add(call, spawn) };
-    const spawned = this.#calls.make(SPAWN_PREFIX + checkStepName(step), performer) as Promise<Wire<"Spawned">>;
+    const spawned = this.calls.make(SPAWN_PREFIX + checkStepName(step), performer) as Promise<Wire<"Spawned">>;
     this.#spawns.push(spawned);
     return spawned;
   }
@@ -52,16 +50,16 @@ export class Family {
     return () => {
       this.#seen = Math.max(this.#seen, total);
       // A later run skips a look inside a step.
-      this.#journal.queueNote(SEEN_PREFIX + total);
+      this.journal.queueNote(SEEN_PREFIX + total);
     };
   }
 
   /** Fails the job if a child has not succeeded, and the handler has not looked. */
   async confirmSeen(): Promise<void> {
-    const children = Math.max(this.#troubled, this.#journal.childrenInsideSteps);
+    const children = Math.max(this.#troubled, this.journal.childrenInsideSteps);
     if (children <= this.#seen) return;
-    const { unseen } = await this.#journal.ask(() => ({ kind: "unseen", children, seen: this.#seen }));
-    if (unseen) this.#journal.run.failForGood("child-failed", unseen);
+    const { unseen } = await this.journal.ask(() => ({ kind: "unseen", children, seen: this.#seen }));
+    if (unseen) this.journal.run.failForGood("child-failed", unseen);
   }
 
   /** How many children the spawns of this run await, including the spawns that the handler has not awaited. */
@@ -72,22 +70,22 @@ export class Family {
 
   linked(route: "children" | "dependencies", filter: Query): AsyncGenerator<LinkedJob, void> {
     const read = async (paging: Query) => {
-      const page = await this.#journal.read<Wire<"ResultPage">>(route, { ...filter, ...paging });
+      const page = await this.journal.read<Wire<"ResultPage">>(route, { ...filter, ...paging });
       // A token that has lost the claim may get only ids and statuses, which must not pass for empty outputs.
-      if (page.items.some(({ queue, status }) => !queue && status !== "missing")) await this.#journal.confirmLease();
+      if (page.items.some(({ queue, status }) => !queue && status !== "missing")) await this.journal.confirmLease();
       return page;
     };
-    const { run } = this.#journal;
+    const { run } = this.journal;
     return paged(read, (raw) => toLinkedJob(raw, (stored) => run.decrypt(`the related job ${raw.id}`, stored)));
   }
 
   /** The server saves the children and the step together, so a repeat is harmless. */
   async #add({ id }: StepCall, { target, items: given, detached }: Spawn): Promise<Wire<"Spawned"> | undefined> {
-    const journal = this.#journal;
+    const { journal } = this;
     let saved: Wire<"Spawned"> | undefined;
     journal.begin(id);
     try {
-      const batch = prepare(journal.run.queueWorker.link.cipher, target, given, MAX_SPAWNED);
+      const batch = prepare(journal.run.queueWorker.link.http.cipher, target, given, MAX_SPAWNED);
       await writeThrough(journal.run.call.route.hooks.enqueue, batch, async (items) => {
         if (items.some(({ files }) => files)) await this.#upload(target.queue, items);
         const headers = { ...traceHeaders(), ...bareNamesHeader(target.givenQueue) };
@@ -109,7 +107,7 @@ export class Family {
   }
 
   #upload(queue: string, items: readonly CheckedItem[]): Promise<void> {
-    const { run, send } = this.#journal;
+    const { run, send } = this.journal;
     const signals = [run.attempt.signal, run.queueWorker.link.lifetime];
     return bounded({}, Infinity, (scope) => uploadInputs(send, queue, items, scope), signals);
   }

@@ -71,9 +71,7 @@ export class Forks {
   }
 
   #scopeOf(outer: string | undefined): Scope {
-    const scope: Scope = this.#scopes.get(outer) ?? { lateCalls: 0, hasStray: false, last: new Map() };
-    this.#scopes.set(outer, scope);
-    return scope;
+    return this.#scopes.getOrInsertComputed(outer, () => ({ lateCalls: 0, hasStray: false, last: new Map() }));
   }
 
   #isInOtherBranch(outer: string | undefined, name: string, branches: Place["branches"]): boolean {

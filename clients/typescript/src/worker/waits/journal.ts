@@ -221,7 +221,8 @@ export class Journal {
     const { attempt, queueWorker } = this.run;
     try {
       const json = encode("its value", value);
-      await write(isEncrypted ? queueWorker.link.cipher.encrypt("its value", json, `${attempt.id} ${name}`) : json);
+      const { cipher } = queueWorker.link.http;
+      await write(isEncrypted ? cipher.encrypt("its value", json, `${attempt.id} ${name}`) : json);
       // A step that returns an envelope gives now what it will give in a later run.
       const saved = this.decrypt(name, decode(json));
       if (!isTentative) this.keep(name, saved);

@@ -8,12 +8,10 @@ import type { Journal } from "./journal.js";
 import type { Runner } from "./races.js";
 
 export class Overtaken {
-  readonly #journal: Journal;
   /** For each held call, a function that releases it if it is due. */
   readonly #held = new Set<() => void>();
 
-  constructor(journal: Journal) {
-    this.#journal = journal;
+  constructor(private readonly journal: Journal) {
     journal.onReach = () => this.releaseDue();
   }
 
@@ -22,7 +20,7 @@ export class Overtaken {
     { outer, beganAtMs }: Runner,
     { by, patienceMs }: NonNullable<Wire<"SavedCall">["overtaken"]>,
   ): Promise<void> {
-    const journal = this.#journal;
+    const { journal } = this;
     const { attempt } = journal.run;
     // A step may outlive the handler, and must then still take the same path.
     const isUnheard = () => journal.run.hasEnded && outer === undefined;

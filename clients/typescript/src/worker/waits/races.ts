@@ -34,19 +34,16 @@ export interface Standing {
 }
 
 export class Races {
-  readonly #journal: Journal;
   readonly #runners = new Set<Runner>();
   /** The count of lulls when a step, spawn or wait last returned. */
   #lullsAtReturn: number | undefined;
 
-  constructor(journal: Journal) {
-    this.#journal = journal;
-  }
+  constructor(private readonly journal: Journal) {}
 
   /** Whether the calling code runs neither right after a return, nor right after its handler or a step has started. */
   get isLate(): boolean {
     const lulls = countLulls();
-    return lulls !== this.#lullsAtReturn && lulls !== this.#journal.run.lullsAtStart;
+    return lulls !== this.#lullsAtReturn && lulls !== this.journal.run.lullsAtStart;
   }
 
   enter(outer: string | undefined): Runner {
@@ -84,12 +81,12 @@ export class Races {
     const afterMs = Math.ceil(atMs - (performed[0]?.beganAtMs ?? atMs));
     const open = performed.map(({ id }) => id);
     const standing = { ...(isDetached && { detached: true }), ...(isStray && { stray: true }) };
-    this.#journal.queueNote(LATE_PREFIX + key, { open, afterMs, ...standing });
+    this.journal.queueNote(LATE_PREFIX + key, { open, afterMs, ...standing });
   }
 
   /** That of a call or wait in the run that made it. In this run, another branch may have taken its place. */
   standingOf(key: string | undefined): Standing {
-    const note = key === undefined ? undefined : this.#journal.get(LATE_PREFIX + key);
+    const note = key === undefined ? undefined : this.journal.get(LATE_PREFIX + key);
     const { detached, stray } = isRecord(note) ? note : {};
     return { isDetached: detached === true, isStray: stray === true };
   }

@@ -4,14 +4,11 @@ import { passTurns } from "./branches.js";
 import type { Journal } from "./journal.js";
 
 export class ReplayOrder {
-  readonly #journal: Journal;
   /** By ascending position. */
   readonly #held: { position: number; release: () => void }[] = [];
   #isReleasing = false;
 
-  constructor(journal: Journal) {
-    this.#journal = journal;
-  }
+  constructor(private readonly journal: Journal) {}
 
   /** Whether a replayed call is held, or its branch may not have come to its next call yet. */
   get isActive(): boolean {
@@ -39,8 +36,8 @@ export class ReplayOrder {
   }
 
   async #letBranchesGo(): Promise<void> {
-    for (let answers; answers !== this.#journal.answers;) {
-      answers = this.#journal.answers;
+    for (let answers; answers !== this.journal.answers;) {
+      answers = this.journal.answers;
       await answers;
       await passTurns();
     }

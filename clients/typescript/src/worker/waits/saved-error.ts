@@ -5,7 +5,7 @@ import * as errors from "../../model/errors.js";
 import { BusinessError, StepTimeoutError, SystemError } from "../../model/failures.js";
 import { JobFailedError } from "../../model/job.js";
 import { clip, decode, encode } from "../../model/json.js";
-import { messageOf, peek } from "../../model/thrown.js";
+import { messageOf, orElse, peek } from "../../model/thrown.js";
 import { hasBrand } from "../../runtime/copies.js";
 import { type Data, fromData, Packer } from "./error-data.js";
 import { guard, type Halt, originalOf, standInFor } from "./stand-in.js";
@@ -75,7 +75,7 @@ export function describeError(error: unknown, declared: readonly ErrorClass[]): 
       kind: error instanceof BusinessError ? "business" : "system",
       message: clip(messageOf(error), MAX_MESSAGE_BYTES),
       code: isOurs && typeof error.code === "string" ? clip(error.code, MAX_CODE_BYTES) : undefined,
-      details: isOurs ? asJson(error.details) : undefined,
+      details: isOurs ? orElse(() => asJson(error.details), undefined) : undefined,
       retryAfter: retryAfterOf(error),
     };
     if (isOurs && !originalOf(error) && !("cause" in error) && isDeepStrictEqual(error, ownError(failure)))
@@ -107,12 +107,8 @@ function ownError({ kind, message, code, details, retryAfter }: SavedFailure): E
 }
 
 function asJson(details: unknown): unknown {
-  try {
-    const json = encode("details", details);
-    return details === undefined || json.length > MAX_MESSAGE_BYTES ? undefined : decode(json);
-  } catch {
-    return undefined;
-  }
+  const json = encode("details", details);
+  return details === undefined || json.length > MAX_MESSAGE_BYTES ? undefined : decode(json);
 }
 
 /** The name of the class of this prototype, if it needs no declaration. It may be from another copy of this package. */

@@ -28,15 +28,13 @@ interface Unsaved {
 }
 
 export class StepFailures {
-  readonly #journal: Journal;
-  readonly #transactions: Transactions;
   readonly #byError = new Map<unknown, Failure>();
   readonly #unsaved = new Map<Failure, Unsaved>();
 
-  constructor(journal: Journal, transactions: Transactions) {
-    this.#journal = journal;
-    this.#transactions = transactions;
-  }
+  constructor(
+    private readonly journal: Journal,
+    private readonly transactions: Transactions,
+  ) {}
 
   /** Notes that a step's function has thrown. The error is described now, because the handler may change it. */
   add({ id, name, within }: FailedCall, error: unknown, errors: readonly ErrorClass[], isSpent: boolean): void {
@@ -47,8 +45,8 @@ export class StepFailures {
 
   /** The error of a call whose failure is saved. */
   replay({ id, name, within }: FailedCall, errors: readonly ErrorClass[]): unknown {
-    const { run } = this.#journal;
-    const error = rebuildError(this.#journal.get(FAILED_PREFIX + id) as SavedFailure, errors, (why) => {
+    const { run } = this.journal;
+    const error = rebuildError(this.journal.get(FAILED_PREFIX + id) as SavedFailure, errors, (why) => {
       const message = `the step ${describeStep(name)} has a saved failure with ${why}`;
       // A test or an error tracker may look at the error once the job has its outcome.
       if (!run.attempt.outcome) run.failForGood("unknown-error-class", message, id);
@@ -72,7 +70,7 @@ export class StepFailures {
    * must not begin, because its branch is left over from a handler or a step that has failed.
    */
   async saveBefore(within: string[], name?: string): Promise<boolean> {
-    const { run } = this.#journal;
+    const { run } = this.journal;
     const isVisible = (failure: Failure) => failure.within.every((id) => within.includes(id));
     let due = [...this.#unsaved.keys()].filter(isVisible);
     if (due.length > 0 && run.branches.haveOverlapped) {
@@ -84,16 +82,16 @@ export class StepFailures {
       else if (run.raised) due = due.filter((failure) => failure.name === name);
     }
     for (const failure of due) await this.#save(failure);
-    await this.#journal.saveNotes();
+    await this.journal.saveNotes();
     return true;
   }
 
   /** A failure that the handler has thrown on while a wait began is not saved, so the next run repeats its step. */
   async saveBeforeWait(): Promise<void> {
-    const { raised } = this.#journal.run;
+    const { raised } = this.journal.run;
     const uncaught = raised && this.#causeOf(raised.error);
     for (const failure of [...this.#unsaved.keys()]) if (failure !== uncaught) await this.#save(failure);
-    await this.#journal.saveNotes();
+    await this.journal.saveNotes();
   }
 
   /** Whether a retry of the job would give a step more tries than it may have. */
@@ -112,7 +110,7 @@ export class StepFailures {
   async #save(failure: Failure): Promise<void> {
     const unsaved = this.#unsaved.get(failure);
     if (!unsaved) return;
-    const { run } = this.#journal;
+    const { run } = this.journal;
     try {
       await (unsaved.saving ??= this.#write(failure.id, unsaved.value));
     } catch (error) {
@@ -120,13 +118,13 @@ export class StepFailures {
       throw error;
     }
     failure.isSaved = true;
-    this.#journal.lastSaved = failure.id;
+    this.journal.lastSaved = failure.id;
     this.#unsaved.delete(failure);
   }
 
   async #write(id: string, value: SavedFailure): Promise<void> {
-    if (this.#transactions.hasLostCall(id)) await this.#journal.save(UNDONE_PREFIX + id, true);
-    await this.#journal.save(FAILED_PREFIX + id, value, { isEncrypted: true });
+    if (this.transactions.hasLostCall(id)) await this.journal.save(UNDONE_PREFIX + id, true);
+    await this.journal.save(FAILED_PREFIX + id, value, { isEncrypted: true });
   }
 
   #causeOf(error: unknown): Failure | undefined {

@@ -1,6 +1,6 @@
 // The names of steps and waits.
 
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import { ValidationError } from "../../model/errors.js";
 import { checkLabel } from "../../model/names.js";
 
@@ -62,6 +62,5 @@ export function labelOf(what: string, name: string): string {
 }
 
 export function short(text: string): string {
-  if (Buffer.byteLength(text) <= MAX_SHORT_BYTES) return text;
-  return createHash("sha256").update(text).digest("hex").slice(0, 32);
+  return Buffer.byteLength(text) <= MAX_SHORT_BYTES ? text : hash("sha256", text).slice(0, 32);
 }

@@ -5,7 +5,7 @@ import { decode } from "../../model/json.js";
 import { formatMoment } from "../../model/time.js";
 import type { Database } from "../../transaction/connection.js";
 import { isConflict } from "../../transaction/faults.js";
-import { NoTransactionError, type StepRecord } from "../../transaction/step.js";
+import { NoTransactionError } from "../../transaction/step.js";
 import { CallError, type Calls, type StepCall } from "./calls.js";
 import type { Journal } from "./journal.js";
 import { withSavepoint } from "./savepoints.js";
@@ -75,11 +75,24 @@ export class Steps {
       transaction = await record.save(json);
       if (transactions.hasLostCall(call.id)) await record.saveNote(UNDONE_PREFIX + call.id);
     };
+    const refused = (error: unknown): never => {
+      if (error instanceof LeaseLostError) journal.lose(error);
+      if (error instanceof CancelledError) journal.cancel();
+      if (error instanceof ApiError) journal.abandon(call.id, error);
+      throw error;
+    };
+    const replayOrCall = async () => {
+      const saved = await record.begin().catch(refused);
+      if (saved === undefined) return this.#callAndSave(call, watched, (stored) => save(stored).catch(refused), true);
+      // The previous call had not committed when this one took its id, so it belongs to another branch.
+      if (transactions.wasUndone(call.id)) this.calls.failWithClash(call.name);
+      // An earlier try of a step around this one has saved it.
+      await transactions.noteReplay(call.id, database);
+      return journal.decrypt(call.id, decode(saved));
+    };
     try {
       const step = { attempt: run.attempt, id: call.id, name: call.name, session: await record.session() };
-      const value = await withSavepoint(database, step, () =>
-        this.#replayOrCall(database, call, watched, record, save),
-      );
+      const value = await withSavepoint(database, step, replayOrCall);
       transactions.expectCommit(call, transaction);
       return value;
     } catch (error) {
@@ -94,29 +107,6 @@ export class Steps {
       journal.lastSaved = call.id;
       throw new CallError(error, "void");
     }
-  }
-
-  async #replayOrCall(
-    database: Database,
-    call: StepCall,
-    tryOnce: () => Promise<unknown>,
-    record: StepRecord,
-    save: (json: string) => Promise<void>,
-  ) {
-    const { journal, transactions } = this;
-    const refused = (error: unknown): never => {
-      if (error instanceof LeaseLostError) journal.lose(error);
-      if (error instanceof CancelledError) journal.cancel();
-      if (error instanceof ApiError) journal.abandon(call.id, error);
-      throw error;
-    };
-    const saved = await record.begin().catch(refused);
-    if (saved === undefined) return this.#callAndSave(call, tryOnce, (stored) => save(stored).catch(refused), true);
-    // The previous call had not committed when this one took its id, so it belongs to another branch.
-    if (transactions.wasUndone(call.id)) this.calls.failWithClash(call.name);
-    // An earlier try of a step around this one has saved it.
-    await transactions.noteReplay(call.id, database);
-    return journal.decrypt(call.id, decode(saved));
   }
 
   /** Makes one try, and gives `write` its value in the form that the ledger stores. */

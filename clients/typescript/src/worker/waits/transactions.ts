@@ -4,12 +4,11 @@ import type { Wire } from "../../model/wire.js";
 import { abortFinished, watchAborts } from "../../transaction/aborts.js";
 import type { Database } from "../../transaction/connection.js";
 import { isBroken, isCancel, isConflict, isConnectionError } from "../../transaction/faults.js";
-import type { StepRecord } from "../../transaction/step.js";
-import { stepRecordOf } from "../../transaction/writer.js";
+import { recordInLedger, type StepRecord } from "../../transaction/step.js";
+import { writers } from "../../transaction/writer.js";
 import type { Journal } from "./journal.js";
 
 export class Transactions {
-  readonly #journal: Journal;
   /** The steps whose commit this run must confirm, each with the steps around it and the number of waits before it. */
   readonly #tentative = new Map<string, { within: string[]; waits: number }>();
   /** Those of them that may yet turn out to be rolled back, oldest first. */
@@ -28,9 +27,7 @@ export class Transactions {
   #waits = 0;
   #lastCheck = Promise.resolve();
 
-  constructor(journal: Journal) {
-    this.#journal = journal;
-  }
+  constructor(private readonly journal: Journal) {}
 
   /** Returns the same database, and notices from the step's own statements when its connection is lost. */
   watch(database: Database): Database {
@@ -51,10 +48,11 @@ export class Transactions {
     return { ...database, query };
   }
 
-  recordOf(name: string, database: Database): Promise<StepRecord> {
-    const { attempt, queueWorker } = this.#journal.run;
+  async recordOf(name: string, database: Database): Promise<StepRecord> {
+    const { attempt, queueWorker } = this.journal.run;
     const { http, queue, robot } = queueWorker.link;
-    return stepRecordOf(http, database, { queue, id: attempt.id, robot, fence: attempt.fence, name });
+    const step = { queue, id: attempt.id, robot, fence: attempt.fence, name };
+    return writers.stepOfTest?.(http, database, step) ?? recordInLedger(database, step);
   }
 
   /** `transaction` is null if the step is known to be rolled back, and undefined if the ledger cannot find out. */
@@ -69,7 +67,7 @@ export class Transactions {
   /** A later run may repeat a transaction that an earlier run has repeated, and must then replay its steps again. */
   async noteReplay(id: string, database: Database): Promise<void> {
     const marked = this.recordOf(id, database).then((record) => record.mark());
-    this.#replayed.set(id, await this.#journal.whileAsking(marked));
+    this.#replayed.set(id, await this.journal.whileAsking(marked));
   }
 
   noteFailure(error: unknown): void {
@@ -82,7 +80,7 @@ export class Transactions {
 
   /** Whether this call was transactional, and has been rolled back. */
   async isUndone(id: string, database: Database): Promise<boolean> {
-    if (!(await this.#journal.whileAsking(this.#isRolledBack(id, database)))) return false;
+    if (!(await this.journal.whileAsking(this.#isRolledBack(id, database)))) return false;
     if (!this.#replayed.delete(id)) {
       this.#undone.add(id);
       this.#lost.add(id);
@@ -112,7 +110,7 @@ export class Transactions {
     if (this.#watched.size === 0 || steps.some((id) => this.#watched.has(id) || this.#undone.has(id))) return;
     // One at a time, so that a single answer is enough for the branches that begin together after a commit.
     const ask = () => this.#askForRollbacks(steps);
-    await this.#journal.whileAsking((this.#lastCheck = this.#lastCheck.then(ask, ask)));
+    await this.journal.whileAsking((this.#lastCheck = this.#lastCheck.then(ask, ask)));
   }
 
   confirmInside(outer: string): Promise<void> {
@@ -125,10 +123,8 @@ export class Transactions {
    */
   confirmBefore(outcome: "succeeded" | "wait"): Promise<void> {
     const due = [...this.#tentative].filter(([, { waits }]) => outcome !== "wait" || waits < this.#waits);
-    return this.#confirm(
-      due.map(([id]) => id),
-      this.#journal.lastSaved,
-    );
+    const ids = due.map(([id]) => id);
+    return this.#confirm(ids, this.journal.lastSaved);
   }
 
   /** Whether the error is that of a commit which the ledger has refused, because the job is being cancelled. */
@@ -152,7 +148,7 @@ export class Transactions {
   }
 
   async #askForRollbacks(steps: string[]): Promise<void> {
-    const [journal, watched] = [this.#journal, this.#watched];
+    const [journal, watched] = [this.journal, this.#watched];
     journal.run.throwIfDecided();
     // Code outside a step learns only that step's outcome, which covers the transactions inside it.
     const isVisible = (id: string) => this.#tentative.get(id)?.within.every((outer) => steps.includes(outer));
@@ -177,15 +173,15 @@ export class Transactions {
   /** Fails the attempt unless these steps have committed. If the handler has gone on to `last` without one, no retry follows. */
   async #confirm(steps: string[], last?: string): Promise<void> {
     if (steps.length === 0) return;
-    await this.#failIfUncommitted(await this.#journal.ask(() => ({ kind: "committed", steps, last })));
+    await this.#failIfUncommitted(await this.journal.ask(() => ({ kind: "committed", steps, last })));
   }
 
   async #failIfUncommitted({ uncommitted, isFinal }: Wire<"WaitAnswer">): Promise<void> {
-    const { run } = this.#journal;
+    const { run } = this.journal;
     if (!uncommitted) return;
     // The handler may have caught the error of a commit that a cancel has refused.
-    await this.#journal.confirmLease();
-    if (run.attempt.stop === "cancel") this.#journal.cancel();
+    await this.journal.confirmLease();
+    if (run.attempt.stop === "cancel") this.journal.cancel();
     if (isFinal) run.failForGood("uncommitted", uncommitted);
     run.halt("uncommitted", uncommitted);
   }

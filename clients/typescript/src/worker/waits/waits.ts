@@ -109,12 +109,8 @@ export class Waits {
   async signal(signal: string, timeoutMs: number, name: string | undefined): Promise<unknown> {
     checkName("a signal's name", signal);
     const until = timeoutMs === Infinity ? undefined : Math.floor(timeoutMs);
-    const { entry } = await this.#pass({ kind: "signal", signal, name }, (call) => ({
-      kind: "signal",
-      call,
-      signal,
-      until,
-    }));
+    const asked: Asked = { kind: "signal", signal, name };
+    const { entry } = await this.#pass(asked, (call) => ({ kind: "signal", call, signal, until }));
     const { payload, timedOut } = this.journal.get(entry ?? "") as { payload?: unknown; timedOut?: boolean };
     return timedOut ? undefined : (payload ?? null);
   }
