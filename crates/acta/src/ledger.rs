@@ -21,6 +21,7 @@ use crate::enqueue::prepare::{Prepared, new_jobs};
 use crate::maintenance::admission::Admission;
 use crate::maintenance::contact::Contacts;
 use crate::middleware::{Inheritance, Middleware, Stack};
+use crate::ops::claims::carrying::WaitingClaims;
 use crate::ops::claims::workers::CheckedNames;
 use crate::ops::imported::{ImportRules, WithoutImports};
 use crate::ops::remote::{Performer, Remote};
@@ -63,6 +64,7 @@ struct Inner {
     admission: Admission,
     contacts: Mutex<Contacts>,
     followers: Followers,
+    waiting_claims: WaitingClaims,
     schemas: Schemas,
     checked_names: CheckedNames,
     /// Replaces the system's randomness in a simulation.
@@ -86,6 +88,7 @@ impl Inner {
             admission: Admission::default(),
             contacts: Mutex::default(),
             followers: Followers::default(),
+            waiting_claims: WaitingClaims::default(),
             schemas: Schemas::default(),
             checked_names: CheckedNames::default(),
             seed: None,
@@ -261,6 +264,10 @@ impl Ledger {
 
     pub(crate) fn followers(&self) -> &Followers {
         &self.inner.followers
+    }
+
+    pub(crate) fn waiting_claims(&self) -> &WaitingClaims {
+        &self.inner.waiting_claims
     }
 
     pub(crate) fn checked_names(&self) -> &CheckedNames {

@@ -1,6 +1,9 @@
 //! Adding jobs.
 
-use super::Swap;
+use std::any::Any;
+use std::sync::{Arc, OnceLock};
+
+use super::{Claim, ClaimAnswer, ClaimOptions, Swap};
 use crate::model::JobSpec;
 use crate::value::{JobId, Namespace, State};
 
@@ -17,12 +20,27 @@ pub struct JobBatch {
     pub is_shared: bool,
     /// Nothing is added unless this swap succeeds. No other call comes between the two.
     pub only_if: Option<Box<Swap>>,
+    /// A claim on the same queue, which a store may make in the same commit.
+    pub carried: Option<Arc<CarriedClaim>>,
+}
+
+/// The claim of a waiting worker, made right after an add and by the usual rules. It never makes the add fail.
+#[derive(Debug)]
+pub struct CarriedClaim {
+    /// It has no expected job, and asks for no reason or trace.
+    pub claim: Claim,
+    /// They have a receipt, because the claim may commit although nobody sees its answer.
+    pub options: ClaimOptions,
+    /// Set once the claim has committed.
+    pub answer: Arc<OnceLock<ClaimAnswer>>,
+    /// The worker waits until this is dropped. So a store keeps the claim only while it may still commit.
+    pub guard: Box<dyn Any + Send + Sync>,
 }
 
 impl JobBatch {
     /// A batch of these jobs.
     pub fn new(namespace: Namespace, jobs: Vec<JobSpec>) -> Self {
-        Self { namespace, jobs, is_shared: false, only_if: None }
+        Self { namespace, jobs, is_shared: false, only_if: None, carried: None }
     }
 
     /// Sets `is_shared`.

@@ -39,7 +39,7 @@ wire_structs! {
     Exception { kind, message, code, details, step }
     Found { namespace, job }
 
-    JobBatch { namespace, jobs; is_shared, only_if }
+    JobBatch { namespace, jobs; is_shared, only_if, carried }
     JobSpec {
         name, payload, lane, priority, run_at, expires_at, lease, key, dedup, max_attempts, retryable, backoff,
         traceparent, attributes,

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acta::ops::{ClaimRequest, Claims};
+use acta::ops::{ClaimRequest, Claims, Ride};
 use acta_core::interface::{
     ClaimOutcome, Claimant, EmptyClaim, EmptyReason, NextOutlook, Outcome, Outlook, SettleAnswer, Settlement,
 };
 use acta_core::{Job, Namespace, Result, Span};
 use acta_store::health::Recurring;
+use futures_util::future::select_all;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -100,6 +101,21 @@ impl<'a> Poll<'a> {
             }
         }
         fault.map_or(Ok(Err(empties)), |error| Err(error.into()))
+    }
+
+    /// Waits until an add offers to carry one of the claims, and returns that claim's index.
+    pub(super) async fn next_ride(&self) -> (usize, Ride) {
+        let (ride, index, _) =
+            select_all(self.claims.iter().map(|(claims, claim)| Box::pin(claims.next_ride(claim)))).await;
+        (index, ride)
+    }
+
+    /// Claims in the commit of an add.
+    pub(super) async fn ride(&self, index: usize, ride: Ride) -> Result<ClaimOutcome, Problem> {
+        self.caller.check_current(self.app).await?;
+        let (queue, mut claim) = self.asked[index].clone();
+        claim.ride = Some(Arc::new(ride));
+        Ok(exchange(self.app, &queue, Vec::new(), &claim, false).await??.1)
     }
 
     /// One attempt of a waiting poll, given the versions of its queues. If its only queue may have got jobs since the

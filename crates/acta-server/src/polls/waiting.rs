@@ -4,6 +4,8 @@
 //! from what that has found. A robot that is suspended or isolating a job leaves the line, so that it does not block
 //! the others.
 //!
+//! An add through this server carries the claim of the first poll in its own commit.
+//!
 //! Idle polls look again at the same moment, so that they share one statement on PostgreSQL, and one transaction on
 //! SQLite.
 
@@ -12,7 +14,7 @@ use std::time::Duration;
 
 use acta::ops::{ClaimRequest, Claims};
 use acta_core::Result;
-use acta_core::interface::{EmptyReason, Outlook};
+use acta_core::interface::{ClaimOutcome, EmptyReason, Outlook};
 use futures_util::future::{select_all, try_join_all};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -110,7 +112,8 @@ pub(super) async fn wait_for_jobs(poll: &Poll<'_>, terms: Terms) -> Result<Attem
         inherited = Look::left_by_claim(poll);
     }
     inherited.take_if(|_| app.polls.may_be_repeat(first));
-    loop {
+    let mut takes_rides = true;
+    let claimed = loop {
         let (is_own, mut apart_for) = (inherited.is_none(), Duration::MAX);
         let look = if let Some(look) = inherited.take() {
             look
@@ -118,11 +121,7 @@ pub(super) async fn wait_for_jobs(poll: &Poll<'_>, terms: Terms) -> Result<Attem
             // Read the versions first, so that a job added during the claim wakes the poll.
             let versions = try_join_all(poll.claims.iter().map(|(claims, _)| claims.changed(None))).await?;
             match poll.attempt(&versions).await? {
-                Ok(claimed) => {
-                    *lock(&waiters.latest) = None;
-                    repeats.notify_one();
-                    return Ok(Ok(claimed));
-                }
+                Ok(claimed) => break claimed,
                 Err(empties) => Look::new(poll, versions, empties, Instant::now()),
             }
         };
@@ -143,13 +142,21 @@ pub(super) async fn wait_for_jobs(poll: &Poll<'_>, terms: Terms) -> Result<Attem
             _ = &mut over => return if is_own { Ok(Err(look.empties)) } else { end_in_line(poll, &waiters, terms).await },
             (changed, ..) = changed => drop(changed?),
             () = sleep_until(look.again_at) => {}
+            (index, ride) = poll.next_ride(), if takes_rides && front.is_some() => match poll.ride(index, ride).await? {
+                outcome @ ClaimOutcome::Claimed(_) => break (index, outcome),
+                // A limit or a lane may hold back the next jobs too, and each futile claim would slow an add.
+                _ => takes_rides = false,
+            },
             () = repeats.notified(), if !is_own => {}
         }
         // The isolated job may have frozen its worker. If this poll claimed the next job, that lease would be lost too.
         if held_at.elapsed() + MARGIN >= apart_for {
             return Ok(Err(look.empties));
         }
-    }
+    };
+    *lock(&waiters.latest) = None;
+    repeats.notify_one();
+    Ok(Ok(claimed))
 }
 
 /// Repeats the claim of an earlier request with this key, if that has taken jobs.

@@ -19,7 +19,7 @@ use super::{PostgresStore, codec};
 
 pub(super) type Exchanged = (Vec<Result<SettleAnswer>>, ClaimAnswer);
 
-struct ClaimParams<'c> {
+pub(super) struct ClaimParams<'c> {
     claim: &'c Claim,
     queue: String,
     robot: &'c str,
@@ -35,7 +35,7 @@ struct ClaimParams<'c> {
 }
 
 impl<'c> ClaimParams<'c> {
-    fn new(claim: &'c Claim, options: &'c ClaimOptions, admits: bool, now: Option<i64>) -> Self {
+    pub(super) fn new(claim: &'c Claim, options: &'c ClaimOptions, admits: bool, now: Option<i64>) -> Self {
         let (count, lease) = (i32::try_from(claim.count).unwrap_or(i32::MAX), claim.lease.map(Span::as_millis));
         let names = claim.names.as_ref().map(|names| names.iter().map(Name::as_str).collect());
         // A claim for an expected job may be undone.
@@ -65,8 +65,13 @@ impl<'c> ClaimParams<'c> {
         .to_vec()
     }
 
+    /// The parameters for a statement that already has the queue and the time, and admits no arrivals.
+    pub(super) fn further_params(&self) -> Vec<Param<'_>> {
+        self.params()[1..10].to_vec()
+    }
+
     /// Decodes a claim's rows. An empty claim is a repeat, was cut short, or else is [`receipt::NOT_REPEATED`].
-    fn result(&self, rows: &[Row]) -> Result<ClaimAnswer> {
+    pub(super) fn result(&self, rows: &[Row]) -> Result<ClaimAnswer> {
         let (of_jobs, remark) = match rows.split_last() {
             Some((last, others)) if get::<Option<i64>>(last, 0)?.is_none() => (others, Some(last)),
             _ => (rows, None),
@@ -191,7 +196,7 @@ impl PostgresStore {
         }
         let Some(wave) = wave else { return Ok((Vec::new(), self.claim_jobs(kind, claim, options).await?)) };
         let call = ClaimParams::new(claim, options, false, now);
-        let (settled, rows) = self.settle_wave(wave, &call.params()[1..10]).await?;
+        let (settled, rows) = self.settle_wave(wave, &call.further_params()).await?;
         if self.must_wake_after(&rows)? {
             self.notifier.wake_local(&claim.namespace);
         }

@@ -118,17 +118,26 @@ pub(super) struct Add(pub(super) NewJobs, pub(super) Option<Keyed>);
 
 impl Add {
     pub(super) fn statement(&self) -> (&'static str, Vec<Param<'_>>) {
+        match self.1 {
+            None => (statement!("enqueue"), self.0.params(&[(&false, Type::BOOL)])),
+            Some(_) => (statement!("enqueue_request"), self.0.params(&self.key_params())),
+        }
+    }
+
+    /// Without a key, they are null.
+    pub(super) fn key_params(&self) -> [Param<'_>; 5] {
         let Some(Keyed { delivery_keys, record_key, content, until, timed_stem }) = &self.1 else {
-            return (statement!("enqueue"), self.0.params(&[(&false, Type::BOOL)]));
+            let text: Param<'_> = (&None::<&str>, Type::TEXT);
+            let (keys, until) = (&None::<&[&str]>, &None::<i64>);
+            return [(keys, Type::TEXT_ARRAY), text.clone(), text.clone(), (until, Type::INT8), text];
         };
-        let rest: [Param<'_>; _] = [
+        [
             (delivery_keys, Type::TEXT_ARRAY),
             (record_key, Type::TEXT),
             (content, Type::TEXT),
             (until, Type::INT8),
             (timed_stem, Type::TEXT),
-        ];
-        (statement!("enqueue_request"), self.0.params(&rest))
+        ]
     }
 }
 
@@ -156,7 +165,7 @@ impl PostgresStore {
     /// Adds a batch, given the key of its request.
     async fn add_with<T>(
         &self,
-        JobBatch { namespace, jobs, is_shared, only_if, .. }: JobBatch,
+        JobBatch { namespace, jobs, is_shared, only_if, carried, .. }: JobBatch,
         request: Option<&RequestKey>,
         decode: fn(&[Row]) -> Result<Vec<T>>,
         is_created: fn(&T) -> bool,
@@ -166,9 +175,13 @@ impl PostgresStore {
         // To save memory, a large batch is freed as it is encoded, and its encoding is freed before reading answers.
         let jobs = NewJobs::new(&namespace, shrinking(jobs), stems, self.given_now())?;
         let add = Add(jobs, request.map(|key| Keyed::of(key, count)));
-        let rows = match only_if {
-            Some(swap) => Box::pin(self.add_and_swap(&namespace, add, *swap)).await?,
-            None => self.add_alone(&namespace, add, request, is_shared).await?,
+        let rows = match (only_if, carried) {
+            (Some(swap), _) => Box::pin(self.add_and_swap(&namespace, add, *swap)).await?,
+            (None, Some(carried)) => match self.add_and_claim(add, carried).await? {
+                Ok(rows) => rows,
+                Err(add) => Box::pin(self.add_alone(&namespace, add, request, is_shared)).await?,
+            },
+            (None, None) => self.add_alone(&namespace, add, request, is_shared).await?,
         };
         let answers = decode(&rows)?;
         randoms.take(answers.iter().filter(|answer| is_created(answer)).count());

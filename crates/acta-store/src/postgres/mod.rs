@@ -7,6 +7,7 @@ mod admin;
 mod attachments;
 #[cfg(any(feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod caller;
+mod carrying;
 mod claim;
 mod claimants;
 mod codec;

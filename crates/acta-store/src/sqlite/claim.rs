@@ -35,7 +35,12 @@ impl SqliteStore {
 }
 
 /// One transaction. Also returns whether the claim was cut short.
-fn round(session: &mut Session<'_>, wave: &Wave, claim: &Claim, options: &ClaimOptions) -> Result<(Exchanged, bool)> {
+pub(super) fn round(
+    session: &mut Session<'_>,
+    wave: &Wave,
+    claim: &Claim,
+    options: &ClaimOptions,
+) -> Result<(Exchanged, bool)> {
     let (now, key) = (session.environment.clock.now(), options.receipt.as_deref());
     let is_repeat = key.is_some() && !records::list(session.db, receipt::KIND, key, now)?.is_empty();
     let exchange = |rules: &mut Rules<'_, SqlRows<'_, '_>>| {

@@ -97,15 +97,13 @@ impl Store for SqliteStore {
     }
 
     async fn add_request(&self, batch: JobBatch, key: RequestKey) -> Result<Vec<Delivered>> {
-        let (now, JobBatch { namespace, mut jobs, only_if, .. }) = (self.environment.clock.now(), batch);
-        self.write(move |session| {
-            only_if.map_or(Ok(()), |swap| records::require_swap(session.db, &swap, now))?;
-            session.ensure_namespace(&namespace)?;
-            if let Some(answers) = existing(session, &namespace, |rules| rules.add_timed(&key, &mut jobs))? {
+        let now = self.environment.clock.now();
+        self.add_batch(batch, move |session, queue, mut jobs| {
+            if let Some(answers) = existing(session, queue, |rules| rules.add_timed(&key, &mut jobs))? {
                 return Ok(answers);
             }
             records::take_request_key(session.db, &key, now)?;
-            existing(session, &namespace, |rules| rules.add_once(&key.deliveries(jobs)))
+            existing(session, queue, |rules| rules.add_once(&key.deliveries(jobs)))
         })
         .await
     }
@@ -310,16 +308,7 @@ impl Store for SqliteStore {
     }
 
     async fn add(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        let Some(swap) = batch.only_if else {
-            return self.create_and_change(batch.namespace, move |rules| rules.add_owned(batch.jobs)).await;
-        };
-        let now = self.environment.clock.now();
-        self.write(move |session| {
-            records::require_swap(session.db, &swap, now)?;
-            session.ensure_namespace(&batch.namespace)?;
-            existing(session, &batch.namespace, |rules| rules.add_owned(batch.jobs))
-        })
-        .await
+        self.add_batch(batch, |session, queue, jobs| existing(session, queue, |rules| rules.add_owned(jobs))).await
     }
 
     async fn exchange(&self, wave: Option<Wave>, claim: Claim, options: ClaimOptions) -> Result<claim::Exchanged> {

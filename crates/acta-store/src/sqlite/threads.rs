@@ -69,6 +69,20 @@ impl Work for Call {
     }
 }
 
+/// Two operations that share a commit.
+impl Work for (Call, Call) {
+    fn run(&mut self, session: &mut Session<'_>) -> Result<()> {
+        self.0.run(session)?;
+        self.1.run(session)
+    }
+
+    fn answer(self: Box<Self>, committed: Result<()>) {
+        let (first, second) = *self;
+        Box::new(first).answer(committed.clone());
+        Box::new(second).answer(committed);
+    }
+}
+
 /// An empty operation that wakes the thread.
 struct Nudge;
 
@@ -161,15 +175,40 @@ impl ConnectionThread {
         &self,
         operation: impl FnOnce(&mut Session<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.call(Box::new(move |session| operation(session).map(Erased::new))).await.map(Erased::restore)
+        let (call, answer) = self.call(operation);
+        self.send(Box::new(call));
+        answer.await
     }
 
-    async fn call(&self, operation: Operation) -> Result<Erased> {
+    /// Like `run`, for two operations in one commit. Each succeeds or fails on its own.
+    pub(super) async fn run_both<T: Send + 'static, U: Send + 'static>(
+        &self,
+        first: impl FnOnce(&mut Session<'_>) -> Result<T> + Send + 'static,
+        second: impl FnOnce(&mut Session<'_>) -> Result<U> + Send + 'static,
+    ) -> (Result<T>, Result<U>) {
+        let ((first, first_answer), (second, second_answer)) = (self.call(first), self.call(second));
+        self.send(Box::new((first, second)));
+        (first_answer.await, second_answer.await)
+    }
+
+    /// If the thread has exited, the work is dropped, and its answer reports that.
+    fn send(&self, work: Box<dyn Work>) {
+        drop(self.sender.send(work));
+    }
+
+    fn call<T: Send + 'static>(
+        &self,
+        operation: impl FnOnce(&mut Session<'_>) -> Result<T> + Send + 'static,
+    ) -> (Call, impl Future<Output = Result<T>>) {
         let (sender, receiver) = oneshot::channel();
-        let call = Call { operation: Some(operation), answer: None, sender };
-        let gone = || Error::Unavailable { place: self.place.clone(), why: "the store's thread has stopped".into() };
-        self.sender.send(Box::new(call)).map_err(|_| gone())?;
-        receiver.await.map_err(|_| gone())?
+        let operation: Operation = Box::new(move |session| operation(session).map(Erased::new));
+        let answer = async { self.answer(receiver).await.map(Erased::restore) };
+        (Call { operation: Some(operation), answer: None, sender }, answer)
+    }
+
+    async fn answer(&self, receiver: oneshot::Receiver<Result<Erased>>) -> Result<Erased> {
+        let gone = |_| Error::Unavailable { place: self.place.clone(), why: "the store's thread has stopped".into() };
+        receiver.await.map_err(gone)?
     }
 }
 

@@ -1,10 +1,14 @@
 //! The kinds of write, and what each checks first.
 
+use std::sync::Arc;
+
+use acta_core::interface::JobBatch;
+use acta_core::model::JobSpec;
 use acta_core::{Error, Namespace, Result, Rules};
 
-use super::SqliteStore;
 use super::rows::SqlRows;
 use super::session::Session;
+use super::{SqliteStore, claim, records};
 
 impl SqliteStore {
     /// Runs a write, unless the ledger is read-only or no longer admits this release.
@@ -12,13 +16,30 @@ impl SqliteStore {
         &self,
         operation: impl FnOnce(&mut Session<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        self.writer
-            .run(|session| {
-                session.check_admitted()?;
-                session.check_open()?;
-                operation(session)
-            })
-            .await
+        self.writer.run(checked(operation)).await
+    }
+
+    /// A write that adds a batch to its queue, which it creates if needed.
+    pub(super) async fn add_batch<T: Send + 'static>(
+        &self,
+        JobBatch { namespace, jobs, only_if, carried, .. }: JobBatch,
+        add: impl FnOnce(&mut Session<'_>, &Namespace, Vec<JobSpec>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let now = self.environment.clock.now();
+        let add = checked(move |session| {
+            only_if.map_or(Ok(()), |swap| records::require_swap(session.db, &swap, now))?;
+            session.ensure_namespace(&namespace)?;
+            add(session, &namespace, jobs)
+        });
+        let Some(carried) = carried else { return self.writer.run(add).await };
+        let asked = Arc::clone(&carried);
+        let claim =
+            checked(move |session| claim::round(session, &asked.claim.empty_wave(), &asked.claim, &asked.options));
+        let (added, claimed) = self.writer.run_both(add, claim).await;
+        if let Ok(((_, answer), _)) = claimed {
+            carried.answer.get_or_init(|| answer);
+        }
+        added
     }
 
     /// An operation on jobs that this process holds. It is allowed even if this release is no longer admitted.
@@ -52,6 +73,14 @@ impl SqliteStore {
             existing(session, &namespace, operation)
         })
         .await
+    }
+}
+
+fn checked<T>(operation: impl FnOnce(&mut Session<'_>) -> Result<T>) -> impl FnOnce(&mut Session<'_>) -> Result<T> {
+    |session| {
+        session.check_admitted()?;
+        session.check_open()?;
+        operation(session)
     }
 }
 

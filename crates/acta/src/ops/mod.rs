@@ -35,6 +35,8 @@ pub use alerts::{Alert, AlertKind, RecentAttempts};
 pub(crate) use audit::Author;
 pub use audit::{AuditEntry, AuditPage};
 pub(crate) use caller_ops::CallerOps;
+#[doc(hidden)]
+pub use claims::carrying::Ride;
 pub use claims::verdicts::EmptyDetails;
 pub use claims::workers::WorkerStatus;
 pub use claims::{ClaimRequest, Claims, Renewal};

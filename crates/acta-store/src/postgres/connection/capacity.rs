@@ -37,7 +37,7 @@ pub(crate) enum Call {
     Delivery,
     /// An add for several callers. It waits only for ordinary contention, because most of them do not need the lock.
     SharedAdd,
-    /// An add for requests that this process has joined. Each can go alone at little cost, so it hardly waits.
+    /// An add that this process has joined with other adds or a claim. Each can go alone at little cost, so it hardly waits.
     JoinedAdd,
     Other,
 }

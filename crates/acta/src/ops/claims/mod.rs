@@ -1,6 +1,7 @@
 //! Claiming, renewing and settling manually. A [`Worker`](crate::Worker) does all of this for its handlers.
 
 pub(crate) mod ahead;
+pub(crate) mod carrying;
 pub(crate) mod deaths;
 #[doc(hidden)]
 pub mod drains;
@@ -11,6 +12,7 @@ mod screening;
 pub(crate) mod verdicts;
 pub(crate) mod workers;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::interface::{
@@ -22,6 +24,7 @@ use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span, StoreExt as 
 use acta_store::health::Recurring;
 use tokio::time::Instant;
 
+use self::carrying::Ride;
 use self::verdicts::EmptyDetails;
 use super::{CallerOps, Queue};
 use crate::Ledger;
@@ -62,6 +65,9 @@ pub struct ClaimRequest {
     /// Asks the claim for the outlook of the next one.
     #[doc(hidden)]
     pub next_outlook: Option<NextOutlook>,
+    /// An add that carries the claim. See [`Claims::next_ride`].
+    #[doc(hidden)]
+    pub ride: Option<Arc<Ride>>,
 }
 
 impl ClaimRequest {
@@ -79,6 +85,7 @@ impl ClaimRequest {
             reports_timeouts: None,
             holder: None,
             next_outlook: None,
+            ride: None,
         }
     }
 
@@ -177,6 +184,11 @@ impl Claims {
         let mut options = ClaimOptions::new(receipt.clone(), request.reports_timeouts == Some(true));
         options.next_outlook.clone_from(&request.next_outlook);
         let options = ledger.identify(options, request.holder);
+        if let Some(ride) = &request.ride
+            && let Some(jobs) = ride.take(&claim, &options).await
+        {
+            return ledger.note_call(Ok((Vec::new(), ClaimOutcome::Claimed(jobs))));
+        }
         if let Some(key) = receipt {
             return ledger.note_call(self.exchange_once(wave, &claim, options, &key).await);
         }

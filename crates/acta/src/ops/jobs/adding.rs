@@ -135,7 +135,8 @@ impl Queue {
         let keys: Vec<_> = jobs.iter().map(|job| Some(config.complete(job).dedup.as_ref()?.key.clone())).collect();
         let unreadable = jobs.first().and_then(|job| unreadable_warning(&config, job));
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
-        let batch = JobBatch::new(self.namespace.clone(), jobs).shared(is_shared).only_if(only_if);
+        let mut batch = JobBatch::new(self.namespace.clone(), jobs).shared(is_shared).only_if(only_if);
+        batch.carried = self.ledger.pick_up_claim(&batch).await;
         let mut items: Vec<Added> = match request_key {
             Some(key) => self.add_once(batch, &keys, key).await?,
             None => store.add(batch).await?.into_iter().map(Into::into).collect(),

@@ -229,7 +229,7 @@ wire_structs! {
     Author { actor, reason }
     ClaimRequest {
         robot, count, lease, names, expect, explain, idempotency_key, takes_unnamed, reports_timeouts, holder;
-        next_outlook
+        next_outlook, ride
     }
     EmptyDetails { limits, namesakes, suspensions }
     Troubles { gates, stuck, dead }

@@ -70,6 +70,7 @@ impl Remote {
             reports_timeouts: options.reports_timeouts.then_some(true),
             holder: options.holder.map(|holder| holder.id),
             next_outlook: None,
+            ride: None,
         };
         let answer = self.call(Call::Claim { queue: queue.clone(), settlements, request }).await;
         let (rest, outcome): (Vec<_>, _) = answer.inspect_err(|_| drop(lock(&self.unanswered).insert(queue, key)))?;

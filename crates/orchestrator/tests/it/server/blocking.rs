@@ -10,7 +10,7 @@ use super::Served;
 use crate::common::{Fixture, Running, until};
 
 /// Runs a query in a transaction that stays open until it is dropped, or for 90 s.
-fn keep_open(fixture: &Fixture, query: &str) -> Running {
+pub(super) fn keep_open(fixture: &Fixture, query: &str) -> Running {
     let mut psql = Command::new(program("psql"));
     psql.args(["-qAtX", "-v", "ON_ERROR_STOP=1"]).args(fixture.database_url());
     let mut psql = Running(psql.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
@@ -20,7 +20,7 @@ fn keep_open(fixture: &Fixture, query: &str) -> Running {
     psql
 }
 
-fn until_blocked(fixture: &Fixture) {
+pub(super) fn until_blocked(fixture: &Fixture) {
     let query = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
     until("a call waits", || sql(&fixture.database_url().unwrap(), query).unwrap() != ["0"]);
 }

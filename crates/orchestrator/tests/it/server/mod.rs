@@ -5,6 +5,7 @@ mod api;
 mod attachments;
 mod blocking;
 mod bounds;
+mod carrying;
 mod conflicts;
 mod connections;
 mod controls;

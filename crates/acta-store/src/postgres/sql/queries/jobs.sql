@@ -22,6 +22,15 @@ SELECT array_send(acta._add_keyed($1, $2, $3, $4, $5, ROW($6, $7, $8)::acta.requ
 -- name: enqueue_requests
 SELECT array_send(acta._add_requests($1, $2, $3, $4, $5, $6, $7, $8))
 
+-- name: enqueue_and_claim
+-- The claimed jobs, with the results of the add in the first row. The claim refers to `a`, so it runs second.
+WITH a AS MATERIALIZED (
+    SELECT CASE WHEN $5 IS NULL THEN acta._add($1, true, $2, $3, $4, false)
+                ELSE acta._add_keyed($1, $2, $3, $4, $5, ROW($6, $7, $8)::acta.request_record, $9) END AS answers)
+SELECT c.*, CASE WHEN coalesce(c.ordinality, 1) = 1 THEN array_send(a.answers) END
+FROM a LEFT JOIN LATERAL acta._claim($1, ROW($10, $11, $12, $13, $14, a.answers IS NULL, true), $4, $15, $16, $17, $18)
+    WITH ORDINALITY c ON true
+
 -- name: enqueue_many
 SELECT id, created, state, payload_differs FROM acta.enqueue_many($1, $2::text::json)
 
