@@ -23,7 +23,7 @@ def worker(_monkeypatch, queue, **options):
 
 
 def robocorp(monkeypatch, queue, **options):
-    monkeypatch.setenv("ACTA_URL", queue._http._url)
+    monkeypatch.setenv("ACTA_URL", queue._http.endpoint.url)
     monkeypatch.setenv("ACTA_INPUT_QUEUE", queue.name)
     for name, value in options.items():
         monkeypatch.setenv(f"ACTA_{name.upper()}", json.dumps(value))

@@ -338,7 +338,7 @@ def test_a_call_of_another_loop_outlasts_aclose(sqlite):
     client = acta.AsyncClient(sqlite)
     job = asyncio.run(client.queue("plain/q").enqueue())
     held = Request("GET", f"/jobs/{job.id}", params={"wait": "60s"}, hold=60, is_repeatable=False)
-    waiting = background(lambda: asyncio.run(client._http._perform_async(held)))
+    waiting = background(lambda: asyncio.run(client._http._perform(held, None, is_async=True)))
     eventually(lambda: channel_of(client).calls)
     asyncio.run(client.aclose())
     asyncio.run(client.cancel(job.id))

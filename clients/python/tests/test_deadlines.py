@@ -79,11 +79,11 @@ def test_a_result_times_out_while_the_server_is_down(own_server):
 
 
 def test_a_clients_timeout_bounds_each_poll_but_not_the_wait(own_server, skip_time, monkeypatch):
-    def skip_the_hold(exchange, ledger_ids):
+    def skip_the_hold(exchange, ledger_ids, is_async):
         exchange.url, _, wait = exchange.url.partition("?wait=")
         if wait:
             skip_time(int(wait.removesuffix("ms")) / 1000)
-        return send(exchange, ledger_ids)
+        return send(exchange, ledger_ids, is_async)
 
     monkeypatch.setattr("acta._producing.following._MIN_READ", TIMEOUT)  # A late answer would give another message.
     # Shorter than the time for which a client without a timeout has its polls held.

@@ -13,7 +13,7 @@ import httpx
 import pytest
 
 import acta
-from acta._worker.health.server import Probe, parse_address
+from acta._worker.health import Probe, parse_address
 from support import REPOSITORY, TIMEOUT, background, eventually, run
 
 COMMAND = Path(sys.executable).with_name("acta-worker")
@@ -60,7 +60,7 @@ def app(tmp_path, queue, address, monkeypatch):
 
 @pytest.fixture
 def worker(queue, address, monkeypatch):
-    monkeypatch.setattr("acta._worker.health.check._STALL", 1)
+    monkeypatch.setattr("acta._worker.health._STALL", 1)
     worker = acta.Worker(queue, health=address)
     yield worker
     worker.stop()

@@ -18,7 +18,7 @@ from .._producing import schedule as _schedule
 from .._producing.following import Follower
 from .._producing.keys import Target
 from .._producing.producer import BaseQueue
-from .._producing.schedule import Schedule, ScheduleOptions
+from .._producing.schedule import Declaration, Schedule, ScheduleOptions
 from .client import BaseClient
 
 
@@ -31,7 +31,7 @@ class AsyncQueue(BaseQueue):
 
     async def enqueue_many(self, items: Iterable[NewItem], *, idempotency_key: str | None = None) -> list[Added]:
         """Add all items or none. Pass an `idempotency_key` to make repeating the whole call safe too."""
-        return await self._add_async(items, idempotency_key)
+        return await self._add(items, idempotency_key, is_async=True)
 
     async def enqueue_in(self, connection: Any, payload: Any = None, **options: Unpack[ItemOptions]) -> Staged:
         """Add one item in the transaction of an async connection or session: psycopg, asyncpg or SQLAlchemy.
@@ -42,7 +42,7 @@ class AsyncQueue(BaseQueue):
 
     async def enqueue_many_in(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         """Add several items in that transaction, with one statement."""
-        return await self._stage_async(connection, items)
+        return await self._stage(connection, items, is_async=True)
 
     def find(
         self,
@@ -65,7 +65,8 @@ class AsyncQueue(BaseQueue):
         self, name: str, expression: str, item: NewItem | None = None, **options: Unpack[ScheduleOptions]
     ) -> Schedule:
         """Have the server enqueue `item` on a timetable, until `unschedule`. The job is named `name` by default."""
-        return await self._http.run_async(_schedule.store(self._cipher, self._path, name, expression, item, options))
+        declaration = Declaration(self._cipher, self._path, name, expression, item, options)
+        return await self._http.run_async(declaration.store())
 
     async def unschedule(self, name: str) -> None:
         """Remove that schedule, if it exists."""

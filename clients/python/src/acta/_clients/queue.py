@@ -15,7 +15,8 @@ from .._model.wire import Duration, seconds
 from .._producing import operations
 from .._producing import schedule as _schedule
 from .._producing.producer import BaseQueue
-from .._producing.schedule import Schedule, ScheduleOptions
+from .._producing.schedule import Declaration, Schedule, ScheduleOptions
+from .._runtime.stages import complete
 from .._worker.intake import Intake
 from .._worker.item import Item
 from .._worker.queue_worker import QueueWorker
@@ -39,7 +40,7 @@ class Queue(BaseQueue):
         Each item is a dict of a `payload` and options. The key holds for 24 hours. A repeat may have the same
         attachments, which are sent again.
         """
-        return self._add(items, idempotency_key)
+        return complete(self._add(items, idempotency_key, is_async=False))
 
     def enqueue_in(self, connection: Any, payload: Any = None, **options: Unpack[ItemOptions]) -> Staged:
         """Add an item that exists only if your transaction commits. It works without the server, and needs no token.
@@ -69,7 +70,7 @@ class Queue(BaseQueue):
 
     def enqueue_many_in(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         """Add several items in that transaction, with one statement. See `enqueue_in`."""
-        return self._stage(connection, items)
+        return complete(self._stage(connection, items, is_async=False))
 
     def find(
         self,
@@ -100,7 +101,7 @@ class Queue(BaseQueue):
         as `{"name": "report", "payload": 1}`. At an application's start, use `Worker.schedule`, which does not wait for
         the ledger.
         """
-        return self._http.run(_schedule.store(self._cipher, self._path, name, expression, item, options))
+        return self._http.run(Declaration(self._cipher, self._path, name, expression, item, options).store())
 
     def unschedule(self, name: str) -> None:
         """Remove that schedule, if it exists."""

@@ -14,18 +14,16 @@ from pathlib import Path
 
 from .._model.errors import ActaError, ApiError, Unavailable
 from .._model.wire import FOREVER
-from .._runtime.logger import logger
-from .._runtime.logging import configure_logging, explain_exit
+from .._runtime.logger import configure_logging, explain_exit, logger
 from .._version import __version__
 from .._worker.exiting import exit_within
-from .._worker.health.server import Address, Probe, parse_address
+from .._worker.health import Address, Probe, parse_address
 from .._worker.pool import STOP_TIMEOUT
 from .._worker.shutdown import Shutdown
 from .._worker.signals import SignalWatch
 from .._worker.worker import Worker
 from .python_files import PythonFiles
-from .reloading import Sources, supervise_with_reloads
-from .supervisor import FAILED, MISCONFIGURED, supervise
+from .supervisor import FAILED, MISCONFIGURED, Sources, supervise, supervise_with_reloads
 
 _TICK = 0.05
 _EXIT_TIME = 0.4

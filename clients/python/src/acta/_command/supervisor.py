@@ -1,4 +1,4 @@
-"""Keeps several worker processes running."""
+"""Keeps several worker processes running, and in development restarts them when the code changes."""
 
 import multiprocessing
 import sys
@@ -7,10 +7,10 @@ from collections.abc import Callable
 from multiprocessing import resource_tracker
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
+from typing import Protocol
 
 from .._runtime.clock import monotonic
-from .._runtime.logger import logger
-from .._runtime.logging import explain_exit
+from .._runtime.logger import explain_exit, logger
 from .._transport.mark import adopt_supervisors_mark, marking_child
 from .._worker.isolation.descendants import kill_marked
 from .._worker.shutdown import Shutdown
@@ -113,3 +113,27 @@ def _run(work: Work, lifeline: Connection, load_failure: int) -> None:
         sys.exit(work(is_dismissed, load_failure))
     except KeyboardInterrupt:
         sys.exit(FAILED)
+
+
+class Sources(Protocol):
+    def have_changed(self) -> bool:
+        """Once it is true, it stays true."""
+
+
+def supervise_with_reloads(work: Work, processes: int, watch: Callable[[], Sources]) -> int:
+    """`watch` is called before each start, so that no change after the import goes unseen."""
+
+    def should_stop() -> bool:
+        return shutdown.requested or sources.have_changed()
+
+    with Shutdown() as shutdown:
+        while True:
+            sources = watch()
+            status = supervise(work, processes, False, should_stop)
+            if not should_stop():
+                logger.error("the worker has stopped, and starts again when the code changes")
+            while not should_stop():
+                time.sleep(_TICK)
+            if shutdown.requested:
+                return status
+            logger.info("the code has changed; reloading")

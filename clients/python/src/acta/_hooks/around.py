@@ -3,13 +3,14 @@
 `contextlib` would not do: it assigns to an exception's traceback, which a frozen dataclass refuses.
 """
 
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Protocol
 
 from .._model.errors import ActaError, Cancelled, LeaseLost, Suspend, ungroup
 from .._runtime.logger import logger
+from .._runtime.stages import complete
 
 Hook = Callable[..., Any]
 
@@ -34,7 +35,7 @@ class Around:
                 work()
             except BaseException as error:
                 self._error = error
-        _complete(self._leave())
+        complete(self._leave())
         self._raise()
 
     async def run_async(self, work: Callable[[], Awaitable[None]]) -> None:
@@ -49,14 +50,14 @@ class Around:
 
     def enter(self) -> bool:
         """Return whether the work may run. `leave` must follow either way."""
-        _complete(self._enter(can_await=False))
+        complete(self._enter(can_await=False))
         return self._error is None
 
     def leave(self, error: BaseException | None) -> BaseException | None:
         """Take what the work has raised, and return what the hooks make of it."""
         if error is not None:
             self._error = error
-        _complete(self._leave())
+        complete(self._leave())
         return self._error
 
     def _raise(self) -> None:
@@ -136,8 +137,3 @@ def _wraps_stop(error: BaseException, thrown: BaseException | None) -> bool:
 
 def _is_recoverable(error: BaseException) -> bool:
     return isinstance(error, Exception) and not isinstance(ungroup(error), Cancelled | LeaseLost)
-
-
-def _complete(steps: Coroutine[Any, Any, None]) -> None:
-    """Run a coroutine without an event loop. That works because it never waits unless a hook is async."""
-    next(steps.__await__(), None)

@@ -10,9 +10,8 @@ from types import SimpleNamespace
 from typing import Any, TypeVar
 
 from .._encryption.cipher import KEYS_VARIABLE, READABLE_VARIABLE, Cipher
-from .._items.new_items import copy_items
+from .._items.new_items import as_typed, copy_items, take_acceptance
 from .._items.options import NewItem
-from .._items.typed import as_typed, take_acceptance
 from .around import Around, Hook, name_of
 
 T = TypeVar("T")
@@ -163,53 +162,30 @@ class Chain:
                     "bypass it; add `def handle_batch(self, items)`, with only a `yield` if it has nothing to do"
                 )
 
-    def enqueue(self, queue: str, items: Iterable[NewItem], send: Callable[[list[NewItem]], T]) -> T:
-        adding = _Adding(items, self.cipher)
-        Around(self._enqueue, adding.seen, queue, adding.items).run(lambda: adding.record(send(adding.to_send())))
-        result: T = adding.result()
-        return result
+    async def enqueue(self, queue: str, given: Iterable[NewItem], send: Callable[[list[NewItem]], Awaitable[T]]) -> T:
+        """It suspends only if `send` does. The caller gets one real result for each item, whatever the hooks do."""
+        items = copy_items(given, inherited_metadata.get()())
+        # Decided before the hooks, because a worker's hook undoes what they do to a payload, such as compressing it.
+        accepted = [take_acceptance(item) for item in items]
+        seen = SimpleNamespace(output=None)
+        results: list[T] = []
 
-    async def enqueue_async(
-        self, queue: str, items: Iterable[NewItem], send: Callable[[list[NewItem]], Awaitable[T]]
-    ) -> T:
         async def work() -> None:
-            adding.record(await send(adding.to_send()))
+            if len(items) != len(accepted):
+                raise ValueError(
+                    "an enqueue hook has added or removed items; it may change them, or raise to refuse all"
+                )
+            pairs = zip(self.cipher.encrypt_items(items), accepted, strict=True)
+            seen.output = await send([as_typed(item) if is_accepted else item for item, is_accepted in pairs])
+            results.append(seen.output)
 
-        adding = _Adding(items, self.cipher)
-        await Around(self._enqueue, adding.seen, queue, adding.items).run_async(work)
-        result: T = adding.result()
-        return result
+        await (Around(self._enqueue, seen, queue, items).run_async(work) if self._enqueue else work())
+        if not results:
+            raise ValueError("an enqueue hook has hidden an error by returning a value; raise the error again")
+        return results[0]
 
     def _hooks(self, name: str) -> list[Hook]:
         return [hook for member in self.members if (hook := getattr(member, name, None))]
-
-
-class _Adding:
-    """One enqueue. Its caller relies on one real result for each item, whatever the hooks do."""
-
-    def __init__(self, items: Iterable[NewItem], cipher: Cipher) -> None:
-        self.items = copy_items(items, inherited_metadata.get()())
-        # Decided before the hooks, because a worker's hook undoes what they do to a payload, such as compressing it.
-        self._accepted = [take_acceptance(item) for item in self.items]
-        self.seen = SimpleNamespace(output=None)
-        self._cipher = cipher
-        self._count = len(self.items)
-        self._results: list[Any] = []
-
-    def to_send(self) -> list[NewItem]:
-        if len(self.items) != self._count:
-            raise ValueError("an enqueue hook has added or removed items; it may change them, or raise to refuse all")
-        pairs = zip(self._cipher.encrypt_items(self.items), self._accepted, strict=True)
-        return [as_typed(item) if is_accepted else item for item, is_accepted in pairs]
-
-    def record(self, result: Any) -> None:
-        self.seen.output = result
-        self._results.append(result)
-
-    def result(self) -> Any:
-        if not self._results:
-            raise ValueError("an enqueue hook has hidden an error by returning a value; raise the error again")
-        return self._results[0]
 
 
 def _check(place: str, member: object) -> None:

@@ -1,4 +1,4 @@
-"""New items, in the form that an enqueue and a spawn send."""
+"""New items, in the form that an enqueue and a spawn send, and the server's answer."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -6,6 +6,7 @@ from typing import Any, cast
 
 from .._attachments.source import list_files
 from .._model.job import Added, Job, Staged
+from .._runtime.logger import logger
 from .options import NewItem, item_fields
 
 # The key under which `Task.item` names its queue for a spawn. It is no option, so `NewItem` does not declare it.
@@ -90,3 +91,50 @@ def _dependency_names(index: int, after: object) -> list[str]:
             )
         names.append(name)
     return names
+
+
+def read_added(path: str, reply: Any) -> list[Added]:
+    """Log its warnings, and return the result for each item. `path` is the queue's."""
+    for warning in reply.get("warnings", ()):
+        logger.warning("%s: %s", path.removeprefix("/queues/"), warning)
+    return [
+        Added(added["id"], added["created"], added.get("payloadDiffers", False), added.get("replaced", False))
+        for added in reply["items"]
+    ]
+
+
+class _Accepted(dict[str, Any]):
+    """A payload that remembers what was accepted. Its copies and pickles are plain."""
+
+    fingerprint: int | None = None
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return dict, (dict(self),)
+
+
+def accepted(name: str, payload: dict[str, Any]) -> dict[str, Any]:
+    """An equal payload, whose item gets the option `typed` as long as it keeps this name and content.
+
+    `Task.item` cannot set the option itself, because the application may still change the item's name or payload.
+    """
+    own = _Accepted(payload)
+    own.fingerprint = _fingerprint(name, own)
+    return own
+
+
+def take_acceptance(item: NewItem) -> bool:
+    """Give the item a plain payload, and return whether its name and payload are still the accepted ones."""
+    if not isinstance(payload := item.get("payload"), _Accepted):
+        return False
+    item["payload"] = dict(payload)
+    return payload.fingerprint == _fingerprint(item.get("name"), payload)
+
+
+def as_typed(item: NewItem) -> NewItem:
+    """The item with `typed` set, unless the application has set that option itself."""
+    return {**item, "typed": True} if item.get("typed") is None else item
+
+
+def _fingerprint(name: str | None, payload: dict[str, Any]) -> int:
+    """Uses `repr`, because a changed payload may have no JSON form."""
+    return hash((name, repr(payload)))

@@ -19,9 +19,6 @@ FOREVER = math.inf
 
 NAME_RULE = "1 to 100 letters, digits, dots, underscores or hyphens, starting with a letter or digit"
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
-_MILLISECOND = timedelta(milliseconds=1)
-
 _DURATION = re.compile(r"(?=\d)(?:(\d+)d ?)?(?:(\d+)h ?)?(?:(\d+)m(?!s) ?)?(?:(\d+)s ?)?(?:(\d+)ms)?", re.ASCII)
 _UNITS_MS = (86_400_000, 3_600_000, 60_000, 1000, 1)
 
@@ -79,13 +76,9 @@ def timestamp(name: str, value: datetime | Duration) -> str:
     """Format a time, or a duration that the server measures from its own clock."""
     if not isinstance(value, datetime):
         return duration(name, value)
-    require_zone(name, value)
-    return value.isoformat(timespec="milliseconds")
-
-
-def require_zone(name: str, time: datetime) -> None:
-    if time.utcoffset() is None:
+    if value.utcoffset() is None:
         raise ValueError(f"{name} has no time zone; call .astimezone() on it to use the local one")
+    return value.isoformat(timespec="milliseconds")
 
 
 @lru_cache(maxsize=64)  # The items of a wave share their times.
@@ -93,13 +86,8 @@ def parse_time(value: str) -> datetime:
     return datetime.fromisoformat(value.replace("Z", "+00:00"))
 
 
-def to_ms(time: datetime) -> int:
-    """The whole milliseconds since the epoch."""
-    return (time - _EPOCH) // _MILLISECOND
-
-
-def format_ms(epoch_ms: int) -> str:
-    return timestamp("the time", _EPOCH + epoch_ms * _MILLISECOND)
+def utc_text(time: datetime) -> str:
+    return time.astimezone(timezone.utc).isoformat(timespec="milliseconds")
 
 
 def fields(options: Mapping[str, Any], durations: Container[str] = ("lease", "retry_after", "wait")) -> dict[str, Any]:

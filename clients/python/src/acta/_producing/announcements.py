@@ -73,7 +73,7 @@ class Announcement:
     def _send(self, http: Http, server: PrivateServer, line: bytes) -> None:
         try:
             with Untraced():
-                http.send("POST", "/private/outbox", self._file._asdict(), retry_while=lambda: True)
+                http.request("POST", "/private/outbox", self._file._asdict(), retry_while=lambda: True)
         except Exception as error:
             self._fail(error)
         else:

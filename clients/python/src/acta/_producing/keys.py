@@ -89,7 +89,7 @@ def result(cipher: Cipher, target: Target, timeout: Duration, request_timeout: f
 
 
 def cancel(target: Target, force: bool, reason: str | None) -> Operation[None]:
-    return _action(target, lambda job_id: operations.cancel_request(job_id, force, reason))
+    return _action(target, lambda job_id: operations.action(job_id, "cancel", force=force, reason=reason))
 
 
 def signal(cipher: Cipher, target: Target, name: str, payload: Any, idempotency_key: str | None) -> Operation[None]:

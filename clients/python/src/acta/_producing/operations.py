@@ -1,24 +1,17 @@
 """What applications ask of the server. `Client` and `AsyncClient` only run these."""
 
-from collections.abc import Iterable
 from typing import Any
 
 from .._attachments.upload import upload_inputs
 from .._encryption.cipher import Cipher
 from .._hooks.tracing import trace_headers
-from .._items.added import read_added
-from .._items.new_items import encode_items
-from .._items.options import NewItem
+from .._items.new_items import read_added
 from .._model.job import Added, Job
 from .._model.request import MAX_PATIENCE, PATIENCE, Listing, Operation, Request
 from .._model.wire import bare_names, fields, job_path, new_enqueue_key, segment
 from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
 
 _ITEMS_PER_SECOND = 1_000
-
-
-def enqueue_many(path: str, items: Iterable[NewItem], idempotency_key: str | None) -> Operation[list[Added]]:
-    return (yield from add(path, encode_items(items), idempotency_key))
 
 
 def add(
@@ -53,18 +46,14 @@ def logs(job_id: str) -> Operation[str]:
     return "".join(parts)
 
 
-def cancel_request(job_id: str, force: bool, reason: str | None) -> Request:
-    return _action(job_id, "cancel", force=force, reason=reason)
-
-
 def restart(job_id: str, keep_steps: bool | None, from_step: str | None, reason: str | None) -> Operation[list[str]]:
     choice = fields({"keep_steps": keep_steps, "from_step": from_step})
-    return list((yield _action(job_id, "restart", reason=reason, **choice)).get("repeats", []))
+    return list((yield action(job_id, "restart", reason=reason, **choice)).get("repeats", []))
 
 
 def signal_request(cipher: Cipher, job_id: str, name: str, payload: Any, idempotency_key: str | None) -> Request:
     cipher.refuse_late_keys()
-    request = _action(job_id, "signal", name=name, payload=cipher.encrypt(payload, job_id))
+    request = action(job_id, "signal", name=name, payload=cipher.encrypt(payload, job_id))
     if idempotency_key is not None:
         request.headers, request.is_repeatable = {"Idempotency-Key": segment("key", idempotency_key)}, True
     return request
@@ -84,11 +73,11 @@ def graph(job_id: str) -> Operation[Graph]:
 
 
 def retry(job_id: str, reason: str | None) -> Operation[Retried]:
-    request = _action(job_id, "retry", reason=reason)
+    request = action(job_id, "retry", reason=reason)
     request.patience = MAX_PATIENCE
     return Retried._parse((yield request))
 
 
-def _action(job_id: str, action: str, **body: Any) -> Request:
+def action(job_id: str, verb: str, **body: Any) -> Request:
     # Without an idempotency key, a retry could apply the action twice.
-    return Request("POST", f"{job_path(job_id)}/{action}", body, is_repeatable=False)
+    return Request("POST", f"{job_path(job_id)}/{verb}", body, is_repeatable=False)

@@ -12,8 +12,8 @@ from .._model.remainder import Remainder
 from .._model.request import Operation, Request
 from .._model.wire import qualify, queue_path
 from .._runtime.process import PerProcess
-from .._runtime.threads import file_threads
-from .._transaction.connection import stage, stage_async
+from .._runtime.threads import on_file_thread
+from .._transaction.connection import stage
 from .._transaction.staging import NoLedger, Staging
 from .._transport.http import Http
 from . import operations
@@ -43,61 +43,37 @@ class BaseQueue:
     def _cipher(self) -> Cipher:
         return self._middleware.cipher
 
-    def _add(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
-        def send(items: list[NewItem]) -> list[Added]:
-            batch = encode_items(items)
-            if self._http.endpoint.is_private:  # That server joins concurrent enqueues itself.
-                return self._http.run(operations.add(self._path, batch, idempotency_key))
-            with self._http.sharing.get().enter(self._http.call, self._path, batch, idempotency_key) as caller:
-                if caller and (added := caller.wait()):
-                    return [added]
-                started = caller.started if caller else None
-                return self._http.run(operations.add(self._path, batch, idempotency_key, started))
+    async def _add(
+        self, items: Iterable[NewItem], idempotency_key: str | None = None, *, is_async: bool
+    ) -> list[Added]:
+        """Without `is_async`, it blocks and never suspends. So does `_stage`."""
 
-        return self._middleware.enqueue(self.name, items, send)
-
-    async def _add_async(self, items: Iterable[NewItem], idempotency_key: str | None = None) -> list[Added]:
         async def send(items: list[NewItem]) -> list[Added]:
-            batch = encode_items(items)
-            if self._http.endpoint.is_private:
-                return await self._http.run_async(operations.add(self._path, batch, idempotency_key))
-            with self._http.sharing.get().enter(self._http.call, self._path, batch, idempotency_key) as caller:
-                if caller and (added := await caller.wait_async()):
+            http, batch = self._http, encode_items(items)
+            if http.endpoint.is_private:  # That server joins concurrent enqueues itself.
+                return await http.run_async(operations.add(self._path, batch, idempotency_key), is_async=is_async)
+            with http.sharing.get().enter(http.call, self._path, batch, idempotency_key) as caller:
+                if caller and (added := await caller.wait(is_async)):
                     return [added]
-                started = caller.started if caller else None
-                return await self._http.run_async(operations.add(self._path, batch, idempotency_key, started))
+                add = operations.add(self._path, batch, idempotency_key, caller.started if caller else None)
+                return await http.run_async(add, is_async=is_async)
 
-        return await self._middleware.enqueue_async(self.name, items, send)
+        return await self._middleware.enqueue(self.name, items, send)
 
-    def _stage(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
-        def send(items: list[NewItem]) -> list[Staged]:
-            if refused := repeat_refused(self._http):
-                refused.wait()
-            try:
-                written = stage(connection, self._staging_for(connection), self.name, items)
-            except NoLedger:
-                self._http.run(self._create_ledger())
-                written = stage(connection, self._staging_for(connection), self.name, items)
-            if announcement := announce(self._http, written.file):
-                announcement.wait()
-            return written.items
-
-        return self._middleware.enqueue(self.name, items, send)
-
-    async def _stage_async(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
+    async def _stage(self, connection: Any, items: Iterable[NewItem], *, is_async: bool) -> list[Staged]:
         async def send(items: list[NewItem]) -> list[Staged]:
             if refused := repeat_refused(self._http):
-                await file_threads.run(refused.wait)
+                await on_file_thread(refused.wait) if is_async else refused.wait()
             try:
-                written = await stage_async(connection, self._staging_for(connection), self.name, items)
+                written = await stage(connection, self._staging_for(connection), self.name, items, is_async)
             except NoLedger:
-                await self._http.run_async(self._create_ledger())
-                written = await stage_async(connection, self._staging_for(connection), self.name, items)
+                await self._http.run_async(self._create_ledger(), is_async=is_async)
+                written = await stage(connection, self._staging_for(connection), self.name, items, is_async)
             if announcement := announce(self._http, written.file):
-                await file_threads.run(announcement.wait)
+                await on_file_thread(announcement.wait) if is_async else announcement.wait()
             return written.items
 
-        return await self._middleware.enqueue_async(self.name, items, send)
+        return await self._middleware.enqueue(self.name, items, send)
 
     def _staging_for(self, connection: Any) -> Staging:
         """The test kit replaces it."""

@@ -6,9 +6,8 @@ from datetime import date, datetime
 from typing import Any, Literal, TypedDict
 
 from .._encryption.cipher import Cipher
-from .._items.new_items import copy_items, encode_items
+from .._items.new_items import as_typed, copy_items, encode_items, take_acceptance
 from .._items.options import NewItem
-from .._items.typed import as_typed, take_acceptance
 from .._model.json import snapshot
 from .._model.request import Operation, Request
 from .._model.wire import bare_names, parse_time, segment
@@ -85,12 +84,6 @@ class Declaration:
 
     def store(self) -> Operation[Schedule]:
         return Schedule._parse((yield Request("PUT", self.path, self._body, headers=self._headers)))
-
-
-def store(
-    cipher: Cipher, path: str, name: str, expression: str, item: NewItem | None, options: ScheduleOptions
-) -> Operation[Schedule]:
-    return Declaration(cipher, path, name, expression, item, options).store()
 
 
 def remove(path: str, name: str) -> Operation[None]:

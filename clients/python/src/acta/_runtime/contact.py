@@ -24,28 +24,16 @@ class Contact:
     def note_wait(self, seconds: float) -> None:
         self._waited += max(seconds, 0.001)
 
-    def as_current(self) -> "_Current":
-        """For a request of the item itself, which may come from a batch or from a thread of the handler."""
-        return _Current(self)
 
-
+# An item sets it for its own requests too, which may come from a batch or from a thread of the handler.
 current_contact: ContextVar[Contact | None] = ContextVar("acta.contact", default=None)
 
 
-# These two are classes because `contextmanager` would cost each request several times as much.
-class _Current:
-    def __init__(self, contact: Contact) -> None:
-        self._contact = contact
-
-    def __enter__(self) -> None:
-        self._token = current_contact.set(self._contact)
-
-    def __exit__(self, kind: object, error: object, traceback: object) -> None:
-        current_contact.reset(self._token)
-
-
 class Expectation:
-    """Surrounds a request that a healthy server may take `after` seconds to answer."""
+    """Surrounds a request that a healthy server may take `after` seconds to answer.
+
+    It is a class because `contextmanager` would cost each request several times as much.
+    """
 
     def __init__(self, after: float) -> None:
         self._contact = current_contact.get() or Contact()

@@ -66,7 +66,8 @@ class Loops:
         self.borrowed: list[asyncio.AbstractEventLoop] = []
         self._lock = threading.Lock()
         # The loop of the workers that have not borrowed one. Their handlers may share connections from run to run.
-        self._background: asyncio.AbstractEventLoop | None = None
+        # It is None until a handler needs it.
+        self.background: asyncio.AbstractEventLoop | None = None
         self._waits: set[Wait] = set()
         # What the paused tasks of the background loop await.
         self._held: list[asyncio.Future[None]] = []
@@ -77,11 +78,6 @@ class Loops:
         # A loop holds no strong references to tasks.
         self._tasks: set[asyncio.Task[None]] = set()
         self._warned_at: dict[str, float] = {}
-
-    @property
-    def background(self) -> asyncio.AbstractEventLoop | None:
-        """None until a handler needs it."""
-        return self._background
 
     @property
     def has_waits(self) -> bool:
@@ -95,7 +91,7 @@ class Loops:
         """From any thread. Without `loop`, use the background loop unless `result` has blocked it or would."""
         if loop is None:
             with self._lock:
-                loop = self._background = self._background or self._start_background()
+                loop = self.background = self.background or self._start_background()
                 is_blocked = any(wait.blocks_background for wait in self._waits)
                 apart = {run for run in runs if is_blocked or run.handler in self._blocking_handlers}
                 runs = [run for run in runs if run not in apart]
@@ -111,7 +107,7 @@ class Loops:
         except RuntimeError:
             loop = None
         run = _current_run.get(None) if loop else None
-        on_background = loop is not None and loop is self._background
+        on_background = loop is not None and loop is self.background
         wait = Wait(job_id, is_endless, run.job_ids if run else [], on_background, on_background and can_suspend())
         if on_background and run:
             self._blocking_handlers.add(run.handler)
@@ -215,7 +211,7 @@ class Loops:
             task.add_done_callback(self._tasks.discard)
 
     async def _run_shared(self, run: Run) -> None:
-        if asyncio.get_running_loop() is self._background:
+        if asyncio.get_running_loop() is self.background:
             with self._lock:
                 if run not in self._pending:
                     return

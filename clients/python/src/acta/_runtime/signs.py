@@ -11,6 +11,8 @@ import sys
 from pathlib import Path
 from typing import BinaryIO
 
+from .sockets import keep_from_forks
+
 Held = BinaryIO | socket.socket
 
 if sys.platform == "win32":
@@ -60,7 +62,8 @@ else:
 
     def hold(path: Path) -> Held:
         """The socket gets its name only once it is ready, because until then it looks dead."""
-        held, unready = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM), path.with_suffix(".new")
+        # The children of a process pool outlive a killed worker, and must not make it look alive.
+        held, unready = keep_from_forks(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)), path.with_suffix(".new")
         try:
             held.bind(str(unready))
             # Node can probe only with a stream. This file tells it that such a probe is refused only after a death.

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
@@ -19,25 +19,31 @@ Runner = asyncio.Task[Any] | threading.Thread
 _MAX_THREADS = 32
 _IDLE_SECONDS = 10.0
 
+_file_threads = PerProcess(lambda: ThreadPoolExecutor(_MAX_THREADS, "acta-files"))
+# The inboxes of the idle request threads.
+_idle: PerProcess[list[SimpleQueue[Callable[[], None]]]] = PerProcess(list)
+
 
 def current_runner() -> Runner:
     """The current task, or else the current thread."""
     return (asyncio._get_running_loop() and asyncio.current_task()) or threading.current_thread()
 
 
-class Threads:
-    def __init__(self, name: str) -> None:
-        self._pool = PerProcess(lambda: ThreadPoolExecutor(_MAX_THREADS, name))
-
-    async def run(self, work: Callable[[], T]) -> T:
-        """Like `asyncio.to_thread`."""
-        return await asyncio.get_running_loop().run_in_executor(self._pool.get(), copy_context().run, work)
+async def on_file_thread(work: Callable[[], T]) -> T:
+    """Like `asyncio.to_thread`."""
+    return await asyncio.get_running_loop().run_in_executor(_file_threads.get(), copy_context().run, work)
 
 
-file_threads = Threads("acta-files")
+def start_daemon(name: str, work: Callable[[], T]) -> Future[T]:
+    def run() -> None:
+        try:
+            result.set_result(work())
+        except BaseException as error:
+            result.set_exception(error)
 
-# The inboxes of the idle request threads.
-_idle: PerProcess[list[SimpleQueue[Callable[[], None]]]] = PerProcess(list)
+    result: Future[T] = Future()
+    threading.Thread(target=run, name=name, daemon=True).start()
+    return result
 
 
 def start_request(work: Callable[[], None]) -> None:

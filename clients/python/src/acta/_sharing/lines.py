@@ -4,8 +4,6 @@ A call that comes while others to its queue are in flight joins a group, which a
 has ended. No caller sends for the others, so each can be cancelled or interrupted.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,18 +1,15 @@
 """One request for several callers, and how each gets an answer of its own if that request fails."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import Future, wait
-from contextlib import contextmanager
 from typing import Any
 
 from .._hooks.tracing import Untraced, trace_headers
-from .._items.added import read_added
+from .._items.new_items import read_added
 from .._model.errors import ActaError, ApiError, Unavailable
 from .._model.job import Added
 from .._model.json import encode
@@ -44,23 +41,16 @@ class Caller:
         self.verdict: Future[Added | None] = Future()
         self.verdict.set_running_or_notify_cancel()
 
-    def wait(self) -> Added | None:
-        with self._waiting():
-            # In short waits, because Ctrl+C does not interrupt a wait for a lock on Windows.
-            while not wait([self.verdict], 0.25).done:
-                pass
-            return self.verdict.result()
-
-    async def wait_async(self) -> Added | None:
-        with self._waiting():
-            return await asyncio.wrap_future(self.verdict)
-
-    @contextmanager
-    def _waiting(self) -> Iterator[None]:
+    async def wait(self, is_async: bool) -> Added | None:
         start = monotonic()
         with Expectation(0) as contact:
             try:
-                yield
+                if is_async:
+                    return await asyncio.wrap_future(self.verdict)
+                # In short waits, because Ctrl+C does not interrupt a wait for a lock on Windows.
+                while not wait([self.verdict], 0.25).done:
+                    pass
+                return self.verdict.result()
             finally:
                 if self.has_met_outage:
                     contact.note_wait(monotonic() - start)

@@ -3,12 +3,17 @@
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import closing
+from functools import partial
 from typing import Any
 from urllib.parse import quote, urlencode
 
 from .._transaction.staging import Dialect
 
 _TLS_SETTINGS = ("sslmode", "sslrootcert", "sslcert", "sslkey")
+_BACKEND = "acta.django._backend"
+
+# Sending a task makes a request, which must not send the later tasks first.
+_sending: set[object] = set()
 
 
 class ApplicationConnection:
@@ -36,17 +41,15 @@ class ApplicationConnection:
     @property
     def is_idle(self) -> bool:
         """Whether the application has no transaction open. Only Django and sqlite3 can tell."""
-        if self.is_in_test_case:
-            return has_only_test_case_open(self._django)
-        return not getattr(self._driver, "in_transaction", False)
+        return self.has_only_test_case_open if self.is_in_test_case else not self.is_in_sqlite_transaction
 
     @property
     def has_only_test_case_open(self) -> bool:
-        return bool(self._django) and has_only_test_case_open(self._django)
+        return bool(self._django) and _has_only_test_case_open(self._django)
 
     @property
     def is_in_sqlite_transaction(self) -> bool:
-        return bool(self._driver.in_transaction)
+        return getattr(self._driver, "in_transaction", False)
 
     def on_django_commit(self, callback: Callable[[], object]) -> None:
         if self._django and self._django.in_atomic_block:
@@ -89,7 +92,7 @@ class ApplicationConnection:
         return f"mysql://{user}:{password}@{address}/{name}?{urlencode({'socket': settings.get('unix_socket') or ''})}"
 
 
-def has_only_test_case_open(django_connection: Any) -> bool:
+def _has_only_test_case_open(django_connection: Any) -> bool:
     blocks = django_connection.atomic_blocks
     return bool(blocks) and all(block._from_testcase for block in blocks) and not django_connection.needs_rollback
 
@@ -107,3 +110,22 @@ def _postgres_url(host: str, port: object, user: str, password: object, name: st
     if password and isinstance(password, str):
         parameters["password"] = password
     return f"postgresql:///{quote(name, safe='')}?{urlencode(parameters, quote_via=quote)}"
+
+
+def send_due_tasks() -> None:
+    """Send the tasks that Django's backend keeps for a commit, which never comes inside a `TestCase`.
+
+    Django drops the callbacks of an `atomic()` that rolls back. Those of the backend act only once.
+    """
+    if _BACKEND not in sys.modules or not sys.modules["django.conf"].settings.configured:
+        return
+    for connection in sys.modules["django.db"].connections.all(initialized_only=True):
+        if connection in _sending or not _has_only_test_case_open(connection):
+            continue
+        _sending.add(connection)
+        try:
+            for _, callback, _ in list(connection.run_on_commit):
+                if isinstance(callback, partial) and getattr(callback.func, "__module__", None) == _BACKEND:
+                    callback()
+        finally:
+            _sending.discard(connection)

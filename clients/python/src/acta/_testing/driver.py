@@ -41,7 +41,7 @@ class Driver:
     Handlers run without isolation, and in an async test on the test's loop. The workers' schedules are stored first.
 
     Time is skipped between runs. So a run ends if it can only wait for an `Event` or a `Queue` that is a variable of
-    a waiting task. A handler that goes on beside a pending wait for 5 seconds outside steps, as by polling `done()`,
+    a waiting task. A handler that goes on beside a pending wait for 60 seconds outside steps, as by polling `done()`,
     fails with `ActaError`.
 
     The ledger has its own clock. freezegun and time-machine change only what your code sees, so pass them `now` to

@@ -3,14 +3,14 @@
 It replaces a few methods when the first test server starts, so that clients pay nothing for it in production.
 """
 
-from collections.abc import Generator
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from functools import cache
-from typing import Any, cast
+from functools import cache, partial
+from typing import Any
 from weakref import WeakSet
 
 from .._model.errors import ActaError
-from .._model.exchange import Exchange, Response
+from .._model.request import Exchange, Response
 from .._producing.producer import BaseQueue
 from .._transaction.staging import Staging
 from .._transaction.step_record import StepRecord
@@ -23,15 +23,14 @@ from .._worker.attempt import Attempt
 from .._worker.queue_worker import QueueWorker, queue_worker_of
 from .._worker.waits.retries import Retry
 from .._worker.waits.transactional import TransactionalStep
-from .django_callbacks import send_due_tasks
+from .application import send_due_tasks
 from .ledger import TestLedger, exclusive_ledger, inherit, ledger_at, running
 from .staging import TestStaging
 from .steps import TestStepRecord
 
-# Yields each request to make, and is answered with its response.
-_Detour = Generator[tuple[Exchange, LedgerIds], Response, Response]
+_Send = Callable[[Exchange, LedgerIds], Awaitable[Response]]
 
-_request, _request_async = Connections.request, Connections.request_async
+_request = Connections.request
 _screen = QueueWorker._screen
 _new_record = TransactionalStep._new_record
 _pause = Retry._pause
@@ -46,7 +45,6 @@ def install() -> None:
     inherit()
     for kind, name, method in (
         (Connections, "request", _intercept),
-        (Connections, "request_async", _intercept_async),
         (BaseQueue, "_staging_for", _staging_for),
         (Relay, "check_with_server", _check_with_real_server),
         (TransactionalStep, "_new_record", _new_test_record),
@@ -85,42 +83,23 @@ def _screen_without_deploys(queue_worker: QueueWorker, attempt: Attempt) -> None
         attempt.plan.pop("typed", None)
 
 
-def _intercept(connections: Connections, exchange: Exchange, ledger_ids: LedgerIds) -> Response:
-    detour = _detour(connections, exchange, ledger_ids)
-    arguments = next(detour)
-    while True:
-        try:
-            arguments = detour.send(_request(connections, *arguments))
-        except StopIteration as end:
-            return cast(Response, end.value)
-
-
-async def _intercept_async(connections: Connections, exchange: Exchange, ledger_ids: LedgerIds) -> Response:
-    detour = _detour(connections, exchange, ledger_ids)
-    arguments = next(detour)
-    while True:
-        try:
-            arguments = detour.send(await _request_async(connections, *arguments))
-        except StopIteration as end:
-            return cast(Response, end.value)
-
-
-def _detour(connections: Connections, exchange: Exchange, ledger_ids: LedgerIds) -> _Detour:
+async def _intercept(connections: Connections, exchange: Exchange, ledger_ids: LedgerIds, is_async: bool) -> Response:
+    send: _Send = partial(_request, connections, is_async=is_async)
     if any(connections is ledger.http.connections for ledger in running):
-        return (yield exchange, ledger_ids)
+        return await send(exchange, ledger_ids)
     if ledger := ledger_at(exchange.url):
-        return (yield from _with_test_ledger(ledger, exchange))
+        return await _with_test_ledger(ledger, exchange, send)
     if not (ledger := exclusive_ledger()):
-        return (yield exchange, ledger_ids)
+        return await send(exchange, ledger_ids)
     if exchange.url.startswith(PRIVATE_URL):
         exchange = replace(exchange, url=ledger.url + exchange.url.removeprefix(PRIVATE_URL))
     elif connections not in _indirect:
         if exchange.method == "GET":
-            return (yield exchange, ledger_ids)
+            return await send(exchange, ledger_ids)
         # Only a throw-away ledger has a test clock. Reading it changes nothing.
         endpoint = next(http.endpoint for http in list(_http.instances) if http.connections is connections)
         reading = Exchange("POST", f"{endpoint.url}/test/clock", {}, b"{}", exchange.deadline, exchange.patience)
-        answer = yield reading, LedgerIds()
+        answer = await send(reading, LedgerIds())
         if answer.status_code >= 500:
             return answer
         if answer.status_code >= 300:
@@ -129,17 +108,17 @@ def _detour(connections: Connections, exchange: Exchange, ledger_ids: LedgerIds)
                 "call acta_server.attach(client), or create the client without a URL so that it uses ACTA_URL"
             )
         _indirect.add(connections)
-    return (yield from _with_test_ledger(ledger, exchange))
+    return await _with_test_ledger(ledger, exchange, send)
 
 
-def _with_test_ledger(ledger: TestLedger, exchange: Exchange) -> _Detour:
+async def _with_test_ledger(ledger: TestLedger, exchange: Exchange, send: _Send) -> Response:
     """The request finds every job that has committed before it."""
     send_due_tasks()
     with ledger.locked() as journal:
         ledger.deliver()
         url = journal.with_ledger_ids(exchange.url.encode()).decode()
         exchange = replace(exchange, url=url, content=exchange.content and journal.with_ledger_ids(exchange.content))
-    response = yield exchange, LedgerIds()  # The client will have another ledger in the next test.
+    response = await send(exchange, LedgerIds())  # The client will have another ledger in the next test.
     if "json" in response.headers.get("content-type", ""):
         with ledger.locked() as journal:
             response.content = journal.with_stand_ins(response.content)

@@ -5,8 +5,8 @@ import itertools
 import os
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing
 from typing import Any, NamedTuple, TypeVar, cast
 
 from .._items.options import NewItem
@@ -30,38 +30,15 @@ _DIALECTS: dict[str, Dialect] = {
 _QUEUE_FULL = "ACTA8"
 
 
-def stage(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> Written:
+async def stage(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem], is_async: bool) -> Written:
+    """Without `is_async`, it never suspends."""
     driver = Driver(connection)
-    if driver.is_async:
+    if driver.is_async and not is_async:
         raise TypeError(f"{type(connection).__name__} is async; use AsyncClient, or a task's enqueue_in_async")
-    statements, reply = staging.statements(driver.dialect, queue, items, driver.alias), None
-    while True:
-        try:
-            statement = statements.send(reply)
-        except StopIteration as end:
-            return cast(Written, end.value)
-        with _explaining_errors(staging, driver):
-            reply = driver.execute(statement)
-
-
-async def stage_async(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem]) -> Written:
-    driver = Driver(connection)
-    if not driver.is_async:
+    if is_async and not driver.is_async:
         raise TypeError(f"{type(connection).__name__} would block the event loop; use Client, or a task's enqueue_in")
-    statements, reply = staging.statements(driver.dialect, queue, items, driver.alias), None
-    while True:
-        try:
-            statement = statements.send(reply)
-        except StopIteration as end:
-            return cast(Written, end.value)
-        with _explaining_errors(staging, driver):
-            reply = await driver.execute_async(statement)
-
-
-@contextmanager
-def _explaining_errors(staging: Staging, driver: "Driver") -> Iterator[None]:
     try:
-        yield
+        return await driver.run(staging.statements(driver.dialect, queue, items, driver.alias))
     except Exception as error:
         if staging.is_missing_table(error):
             raise staging.missing_table(driver.dialect) from error
@@ -140,8 +117,7 @@ class Driver:
 
     def execute(self, statement: Statement) -> Any:
         if self.package == "sqlalchemy":
-            result = self.connection.execute(*_for_sqlalchemy(statement))
-            return _reply_of(result, statement)
+            return _reply_of(self.connection.execute(*_for_sqlalchemy(statement)), statement)
         with closing(self._cursor()) as cursor:
             cursor.execute(self._sql_for(cursor, statement), statement.parameters)
             if statement.returns_rows:
@@ -150,8 +126,7 @@ class Driver:
 
     async def execute_async(self, statement: Statement) -> Any:
         if self.package == "sqlalchemy":
-            result = await self.connection.execute(*_for_sqlalchemy(statement))
-            return _reply_of(result, statement)
+            return _reply_of(await self.connection.execute(*_for_sqlalchemy(statement)), statement)
         if self.package == "asyncpg":
             return await self.connection.fetchval(_numbered(statement, "${}".format), *statement.parameters)
         async with self._cursor() as cursor:

@@ -62,9 +62,9 @@ class Savepoint(ABC):
     @abstractmethod
     async def _undo(self) -> None: ...
 
-    @abstractmethod
     def is_transaction_open(self) -> bool:
         """Whether its transaction may still commit. It sends no statement."""
+        return _is_in_transaction(self.owner)
 
     def is_closed(self) -> bool:
         return _is_closed(self.owner)
@@ -117,9 +117,6 @@ class _SqlSavepoint(Savepoint):
         await self._execute("ROLLBACK TO SAVEPOINT")
         await self.release()
 
-    def is_transaction_open(self) -> bool:
-        return _is_in_transaction(self.owner)
-
     async def _execute(self, command: str) -> None:
         await self._driver.answer(Statement(f"{command} {self._name}", []))
 
@@ -160,9 +157,6 @@ class _PsycopgSavepoint(Savepoint):
             with suppress(Exception):
                 await _result(self.owner.rollback())
             raise
-
-    def is_transaction_open(self) -> bool:
-        return _is_in_transaction(self.owner)
 
 
 class _AsyncpgSavepoint(_SqlSavepoint):

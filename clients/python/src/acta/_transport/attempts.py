@@ -6,18 +6,20 @@ from collections.abc import Callable
 from functools import cache
 
 from .._model.errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, QueueFull, Unavailable
-from .._model.exchange import (
+from .._model.json import encode
+from .._model.request import (
+    LONG_PATIENCE,
+    MAX_PATIENCE,
     Exchange,
     LocalTimeout,
     ReadTimeout,
+    Request,
     Response,
     TransportError,
     UntrustedServer,
     UnusableBinary,
     query,
 )
-from .._model.json import encode
-from .._model.request import LONG_PATIENCE, MAX_PATIENCE, Request
 from .._model.wire import FOREVER
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import count
 
-from .._model.exchange import ConnectError, Exchange, ReadError, ReadTimeout, Response, TransportError, UnusableBinary
+from .._model.request import ConnectError, Exchange, ReadError, ReadTimeout, Response, TransportError, UnusableBinary
 from .._runtime.clock import monotonic
 from .frames import Frames, call_frame, cancel_frame
 from .launcher import EARLIER_RELEASE, Address

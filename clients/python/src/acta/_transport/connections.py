@@ -1,10 +1,9 @@
 """Takes each try of a client to its server: on the channel of a private server, or else by HTTP."""
 
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
-from .._model.exchange import Exchange, ReadTimeout, Response
+from .._model.request import Exchange, ReadTimeout, Response
 from .._runtime.process import PerProcess
 from .channel import Closed
 from .endpoint import Endpoint
@@ -34,40 +33,29 @@ class Connections:
         self._turns = Turns()
         self._use = PerProcess(_Use)
 
-    def request(self, exchange: Exchange, ledger_ids: LedgerIds) -> Response:
+    async def request(self, exchange: Exchange, ledger_ids: LedgerIds, is_async: bool) -> Response:
+        """Without `is_async`, it blocks and never suspends."""
         private = self._private_for(exchange)
         place = private.place if private else self._endpoint.url
         headers = ledger_ids.named_in(exchange.headers, place)
         # A file has a connection of its own, so that it holds up no other call.
         if private and not (exchange.source or exchange.sink):
+            target = exchange.url[len(PRIVATE_URL) :]
             for _ in _CHANNEL_TRIES:
                 try:
                     if channel := private.channel():
-                        return ledger_ids.note(place, channel.call(exchange, exchange.url[len(PRIVATE_URL) :], headers))
+                        if is_async:
+                            return ledger_ids.note(place, await channel.call_async(exchange, target, headers))
+                        return ledger_ids.note(place, channel.call(exchange, target, headers))
                 except Closed:
                     continue
-        try:
-            return ledger_ids.note(place, self._pools.request(Flight(exchange, self._pools.trust), headers, private))
-        except ReadTimeout:
-            _suspect(private)
-            raise
-
-    async def request_async(self, exchange: Exchange, ledger_ids: LedgerIds) -> Response:
-        private = self._private_for(exchange)
-        place = private.place if private else self._endpoint.url
-        headers = ledger_ids.named_in(exchange.headers, place)
-        if private and not (exchange.source or exchange.sink):
-            for _ in _CHANNEL_TRIES:
-                with suppress(Closed):
-                    if channel := private.channel():
-                        answer = await channel.call_async(exchange, exchange.url[len(PRIVATE_URL) :], headers)
-                        return ledger_ids.note(place, answer)
         flight = Flight(exchange, self._pools.trust)
+        send = partial(self._pools.request, flight, headers, private)
         try:
-            response = await self._turns.run(flight, partial(self._pools.request, flight, headers, private))
-            return ledger_ids.note(place, response)
+            return ledger_ids.note(place, await self._turns.run(flight, send) if is_async else send())
         except ReadTimeout:
-            _suspect(private)
+            if private and (channel := private.channel()):
+                channel.suspect()
             raise
 
     def close(self) -> None:
@@ -92,8 +80,3 @@ class Connections:
             use.servers.add(private)
             private.add_user(self)
         return private
-
-
-def _suspect(private: PrivateServer | None) -> None:
-    if channel := private and private.channel():
-        channel.suspect()

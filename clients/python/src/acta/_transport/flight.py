@@ -10,7 +10,7 @@ from typing import Any
 
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
-from .._model.exchange import Exchange, ReadError, ReadTimeout, UntrustedServer
+from .._model.request import Exchange, ReadError, ReadTimeout, UntrustedServer
 from .._runtime.clock import monotonic
 from .._runtime.sockets import keep_from_forks, shut_down
 from .trust import Trust

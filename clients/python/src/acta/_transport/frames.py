@@ -9,7 +9,7 @@ from contextlib import suppress
 from json.encoder import encode_basestring_ascii as quoted
 from urllib.parse import urlsplit
 
-from .._model.exchange import ReadError, Response
+from .._model.request import ReadError, Response
 from .._runtime.sockets import Selector, keep_from_forks, shut_down
 from .launcher import Address
 

@@ -7,12 +7,12 @@ from typing import Any, TypeVar, cast
 from weakref import WeakSet
 
 from .._model.errors import ApiError
-from .._model.exchange import Response, TransportError
-from .._model.request import LONG_PATIENCE, Listing, Local, Operation, Pause, Request
+from .._model.request import LONG_PATIENCE, Listing, Local, Operation, Request, Response, TransportError
 from .._runtime.contact import Expectation
 from .._runtime.loops import loops
 from .._runtime.process import PerProcess
-from .._runtime.threads import file_threads
+from .._runtime.stages import complete
+from .._runtime.threads import on_file_thread
 from .._sharing.lines import Sharing
 from .attempts import Attempts
 from .connections import Connections
@@ -40,12 +40,14 @@ class Http:
         self._holding: set[object] = set()
         instances.add(self)
 
-    @property
-    def _url(self) -> str:
-        return self.endpoint.url
-
     def run(self, operation: Operation[T], retry_while: Callable[[], bool] | None = None) -> T:
         """With `retry_while` the requests are a robot's, which have no deadline."""
+        return complete(self.run_async(operation, retry_while, is_async=False))
+
+    async def run_async(
+        self, operation: Operation[T], retry_while: Callable[[], bool] | None = None, *, is_async: bool = True
+    ) -> T:
+        """Without `is_async`, it blocks and never suspends."""
         reply: Any = None
         wait, waits = None, loops.get()
         try:
@@ -54,45 +56,27 @@ class Http:
                     step = operation.throw(reply) if isinstance(reply, ApiError) else operation.send(reply)
                 except StopIteration as end:
                     return cast(T, end.value)
-                if isinstance(step, Pause):
-                    if step.job_id and not wait:
-                        wait = waits.begin_wait(step.job_id, step.is_endless)
-                    waits.sleep(wait, step)
-                    reply = not (wait and wait.is_suspended)
-                elif isinstance(step, Local):
-                    reply = step.work()
-                else:
+                if isinstance(step, Request):
                     try:
-                        reply = _reply(step, self.perform(step, retry_while))
+                        response = await self._perform(step, retry_while, is_async)
+                        reply = response if step.needs_headers else _json(response)
                     except ApiError as error:
                         reply = error
-        finally:
-            if wait:
-                waits.end_wait(wait)
-            operation.close()
-            del reply  # An error's traceback holds this frame.
-
-    async def run_async(self, operation: Operation[T]) -> T:
-        reply: Any = None
-        try:
-            while True:
-                try:
-                    step = operation.throw(reply) if isinstance(reply, ApiError) else operation.send(reply)
-                except StopIteration as end:
-                    return cast(T, end.value)
-                if isinstance(step, Pause):
+                elif isinstance(step, Local):
+                    reply = await on_file_thread(step.work) if is_async else step.work()
+                elif is_async:
                     await asyncio.sleep(step.seconds)
                     if len(self._holding) < _MAX_HOLDING:
                         self._holding.add(operation)
                     reply = operation in self._holding
-                elif isinstance(step, Local):
-                    reply = await file_threads.run(step.work)
                 else:
-                    try:
-                        reply = _reply(step, await self._perform_async(step))
-                    except ApiError as error:
-                        reply = error
+                    if step.job_id and not wait:
+                        wait = waits.begin_wait(step.job_id, step.is_endless)
+                    waits.sleep(wait, step)
+                    reply = not (wait and wait.is_suspended)
         finally:
+            if wait:
+                waits.end_wait(wait)
             self._holding.discard(operation)
             operation.close()
             del reply  # An error's traceback holds this frame.
@@ -111,16 +95,12 @@ class Http:
     async def iterate_async(self, listing: Listing[T]) -> AsyncIterator[T]:
         request = listing.first()
         while request:
-            page = _json(await self._perform_async(request))
+            page = _json(await self._perform(request, None, is_async=True))
             for raw in page["items"]:
                 yield listing.parse(raw)
             request = listing.after(request, page)
 
-    def request(self, method: str, path: str, body: Any = None, **options: Any) -> Any:
-        """Like `send`, but return the response's JSON."""
-        return _json(self.send(method, path, body, **options))
-
-    def send(
+    def request(
         self,
         method: str,
         path: str,
@@ -130,12 +110,15 @@ class Http:
         headers: dict[str, str] | None = None,
         timeout: float = LONG_PATIENCE,
         retry_while: Callable[[], bool] = lambda: False,
-    ) -> Response:
-        """Make a robot's request, which has no deadline. `timeout` is how long the server may be silent."""
-        return self.perform(Request(method, path, body, params, headers or {}, timeout), retry_while)
+    ) -> Any:
+        """Make a robot's request, and return the response's JSON. `timeout` is how long the server may be silent."""
+        return _json(self.perform(Request(method, path, body, params, headers or {}, timeout), retry_while))
 
     def perform(self, request: Request, retry_while: Callable[[], bool] | None = None) -> Response:
-        """With `retry_while` the request is a robot's."""
+        """With `retry_while` the request is a robot's, which has no deadline."""
+        return complete(self._perform(request, retry_while, is_async=False))
+
+    async def _perform(self, request: Request, retry_while: Callable[[], bool] | None, is_async: bool) -> Response:
         outcome: Response | TransportError
         if retry_while:
             attempts = Attempts.of_robot(self.endpoint, request, retry_while)
@@ -144,31 +127,13 @@ class Http:
         while True:
             try:
                 with Expectation(attempts.usual_delay) as contact:
-                    outcome = self.connections.request(attempts.next(), self.endpoint.ledger_ids)
+                    outcome = await self.connections.request(attempts.next(), self.endpoint.ledger_ids, is_async)
             except TransportError as error:
                 outcome = error
             if isinstance(verdict := attempts.judge(outcome), Response):
                 return verdict
             contact.note_wait(verdict)
-            time.sleep(verdict)
-
-    async def _perform_async(self, request: Request) -> Response:
-        outcome: Response | TransportError
-        attempts = Attempts.of_call(self.endpoint, request, self.retry_for, self.timeout)
-        while True:
-            try:
-                with Expectation(attempts.usual_delay) as contact:
-                    outcome = await self.connections.request_async(attempts.next(), self.endpoint.ledger_ids)
-            except TransportError as error:
-                outcome = error
-            if isinstance(verdict := attempts.judge(outcome), Response):
-                return verdict
-            contact.note_wait(verdict)
-            await asyncio.sleep(verdict)
-
-
-def _reply(request: Request, response: Response) -> Any:
-    return response if request.needs_headers else _json(response)
+            await asyncio.sleep(verdict) if is_async else time.sleep(verdict)
 
 
 def _json(response: Response) -> Any:

@@ -1,6 +1,6 @@
 """Names the ledger that a client has used in each of its requests, so that a server with another one refuses them."""
 
-from .._model.exchange import Response
+from .._model.request import Response
 
 _HEADER = "acta-ledger"
 

@@ -5,7 +5,7 @@ import threading
 from contextlib import suppress
 from multiprocessing.connection import Connection
 
-from .._model.exchange import ConnectError, TransportError
+from .._model.request import ConnectError, TransportError
 from .launcher import Address
 from .private import PrivateServer
 

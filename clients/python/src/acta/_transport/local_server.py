@@ -3,7 +3,7 @@
 import ipaddress
 import os
 
-from .._model.exchange import ConnectError
+from .._model.request import ConnectError
 from .._runtime.signs import folders, is_listening, is_private
 from .launcher import Address
 from .private import SHORTAGES

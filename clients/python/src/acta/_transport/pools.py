@@ -11,8 +11,7 @@ from typing import Any
 import urllib3
 from urllib3.exceptions import HTTPError, ReadTimeoutError
 
-from .._model.exchange import ConnectError, ReadError, ReadTimeout, Response, TransportError
-from .._model.request import Download, Upload
+from .._model.request import ConnectError, Download, ReadError, ReadTimeout, Response, TransportError, Upload
 from .._runtime.clock import monotonic
 from .._runtime.process import PerProcess
 from .._version import __version__

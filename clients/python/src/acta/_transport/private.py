@@ -13,7 +13,7 @@ from contextlib import suppress
 from hashlib import sha256
 from typing import Any, NoReturn
 
-from .._model.exchange import ConnectError, UnusableBinary
+from .._model.request import ConnectError, UnusableBinary
 from .._runtime.logger import logger
 from .._runtime.process import PerProcess
 from .._version import __version__

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-from .._model.exchange import LocalTimeout, ReadTimeout, Response
+from .._model.request import LocalTimeout, ReadTimeout, Response
 from .._model.wire import FOREVER
 from .._runtime.clock import monotonic
 from .._runtime.process import PerProcess

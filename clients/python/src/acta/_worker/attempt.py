@@ -27,13 +27,12 @@ from .._model.errors import (
     UnsavableResult,
     ungroup,
 )
-from .._model.exchange import Response
 from .._model.job import Job
 from .._model.json import UNENCODABLE
-from .._model.request import Operation
-from .._model.wire import FOREVER, format_ms, job_path, parse_time, to_ms
+from .._model.request import Operation, Response
+from .._model.wire import FOREVER, job_path, parse_time, utc_text
 from .._runtime.clock import monotonic
-from .._runtime.contact import Contact
+from .._runtime.contact import Contact, current_contact
 from .._runtime.process import Owner
 from .._transaction.faults import TransactionFaults
 from . import uncommitted
@@ -276,7 +275,7 @@ class Attempt(Job):
         }
         # The ledger learns only from the plan that the task of a retryable job allows no retry.
         if any(facts.values()) or ("once" in self.plan and self.raw["retryable"]):
-            facts |= {"plan": self.plan, "endedAt": format_ms(to_ms(ended_at))}
+            facts |= {"plan": self.plan, "endedAt": utc_text(ended_at)}
         return {name: value for name, value in facts.items() if value}
 
     def with_facts(
@@ -288,8 +287,11 @@ class Attempt(Job):
     def check(self) -> None:
         self.holder.owner.require(self.id)
         if self.is_in_doubt():
-            with self.contact.as_current():
+            token = current_contact.set(self.contact)
+            try:
                 self.holder.renew([self])
+            finally:
+                current_contact.reset(token)
         if reason := self.reason_to_stop():
             raise reason
 
@@ -462,13 +464,20 @@ class Attempt(Job):
     @contextmanager
     def explaining_refusals(self) -> Iterator[None]:
         """A token that only consumes cannot read a job that another token has claimed since. That is a lost lease."""
+        token = current_contact.set(self.contact)
         try:
-            with self.contact.as_current():
-                yield
+            yield
         except ApiError as error:
             if error.code in ("forbidden", "not-found"):
                 self.confirm_lease()
             raise
+        finally:
+            current_contact.reset(token)
+
+    def get(self, route: str, params: dict[str, Any] | None = None) -> Any:
+        self.holder.owner.require(self.id)
+        with self.explaining_refusals():
+            return self.holder.get(f"{job_path(self.id)}/{route}", params)
 
     def run(self, operation: Operation[T], outlasts_timeout: bool = False) -> T:
         """Run an operation under this claim. It waits out an outage."""
@@ -477,8 +486,7 @@ class Attempt(Job):
             with self.explaining_refusals():
                 return self.holder.run(operation, self, outlasts_timeout)
         except LeaseLost as error:
-            if self.outcome is None:
-                self.holder.lose(self, str(error))
+            self.lose(str(error))
             raise
         except Unavailable:
             self._require_lease()
@@ -486,13 +494,15 @@ class Attempt(Job):
 
     def report(self, kind: str, headers: dict[str, str] | None = None, /, **body: Any) -> Response:
         self.holder.owner.require(self.id)
+        token = current_contact.set(self.contact)
         try:
-            with self.contact.as_current():
-                return self.holder.post(f"{job_path(self.id)}/{kind}", {"fence": self.fence, **body}, headers)
+            return self.holder.post(f"{job_path(self.id)}/{kind}", {"fence": self.fence, **body}, headers)
         except (LeaseLost, ApiError) as error:
             if isinstance(error, ApiError) and error.code != "not-found":
                 raise
             raise self.lose(str(error)) from None
+        finally:
+            current_contact.reset(token)
 
     def lose(self, detail: str) -> LeaseLost:
         """The ledger has refused this claim. Returns the error to raise."""

@@ -1,7 +1,5 @@
 """One call of a handler, with one job or a batch. It takes one slot of a worker."""
 
-from __future__ import annotations
-
 import inspect
 import threading
 from collections.abc import Callable

@@ -1,19 +1,23 @@
-"""One logical claim, which may be sent several times."""
+"""One logical claim, which may be sent several times, and what the server says if it has found nothing."""
 
 import uuid
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
 from .._model.errors import Unavailable
-from .._model.exchange import Response
-from .._model.wire import fields
+from .._model.remainder import Remainder
+from .._model.request import Response
+from .._model.wire import fields, parse_time
 from .._runtime.clock import monotonic
-from .verdict import Explain
 
 T = TypeVar("T")
+# What a claim can ask to have explained. Each costs round trips to the database. "remainder" adds `next` and `states`
+# to the reasons.
+Explain = Literal["reasons", "remainder"]
 
 # Windows cannot interrupt a blocked read, so the length of a long poll bounds the time that a loop takes to stop.
 LONG_POLL = 2.0
@@ -21,6 +25,36 @@ LONG_POLL = 2.0
 _MAX_PASSES = 20
 # A verdict costs round trips to the database, so an idle worker that has got one waits this long for the next.
 _WARNING_INTERVAL = 30.0
+
+
+@dataclass(frozen=True)
+class Verdict:
+    """The defaults stand for an answer without a verdict."""
+
+    reason: str = "unknown"
+    next: str = "finish"
+    states: dict[str, int] | None = None
+    next_at: datetime | None = None
+    limits: tuple[str, ...] = ()
+    other_queues: tuple[str, ...] = ()
+    suspensions: tuple[str, ...] = ()
+
+    @classmethod
+    def parse(cls, raw: dict[str, Any]) -> "Verdict":
+        return cls(
+            reason=raw["reason"],
+            next=raw.get("next", "finish"),
+            states=raw.get("states"),
+            next_at=parse_time(raw["nextAt"]) if "nextAt" in raw else None,
+            limits=tuple(raw["limits"]),
+            other_queues=tuple(raw["otherQueues"]),
+            suspensions=tuple(raw["suspensions"]),
+        )
+
+    def remainder_of(self, queue: str) -> Remainder:
+        return Remainder(
+            queue, self.states, self.reason, self.next_at, self.limits, self.other_queues, self.suspensions
+        )
 
 
 class Claim:

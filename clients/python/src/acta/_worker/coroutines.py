@@ -126,16 +126,13 @@ class Watcher:
     def calls(self) -> set[Call]:
         return set(self._watched.copy())
 
-    def running_jobs(self) -> list[str] | None:
-        return jobs_on_loop(seen.loop) if (seen := self.last_seen) else None
-
     def bystanders(self) -> list[Call]:
         """From another thread, while the loop is blocked: the calls that are not blocking it.
 
         A callback belongs to no task. It is taken to be the handler's if there is only one.
         """
         calls = list(self.calls())
-        if (culprits := self.running_jobs()) is None:
+        if not (seen := self.last_seen) or (culprits := jobs_on_loop(seen.loop)) is None:
             return calls if len(calls) > 1 else []
         return [call for call in calls if call.attempts[0].id not in culprits]
 

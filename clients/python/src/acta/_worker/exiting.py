@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from .._runtime.logger import logger
 from .._runtime.loops import jobs_of
+from .._runtime.threads import start_daemon
 
 T = TypeVar("T")
 
@@ -52,25 +53,12 @@ class _SplitExecutor(ThreadPoolExecutor):
     def submit(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         if not jobs_of(copy_context()):
             return self._of_application.submit(function, *args, **kwargs)
-        return _call_as_daemon(partial(super().submit, function, *args, **kwargs))
+        # A pool's new thread is a daemon only if the thread that submits work is one.
+        return start_daemon("acta-submit", partial(super().submit, function, *args, **kwargs)).result()
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         super().shutdown(wait=False, cancel_futures=True)
         self._of_application.shutdown(wait, cancel_futures=cancel_futures)
-
-
-def _call_as_daemon(function: Callable[[], T]) -> T:
-    """A pool's new thread is a daemon only if the thread that submits work is one."""
-    result: Future[T] = Future()
-
-    def call() -> None:
-        try:
-            result.set_result(function())
-        except BaseException as error:
-            result.set_exception(error)
-
-    threading.Thread(target=call, daemon=True).start()
-    return result.result()
 
 
 def exit_within(seconds: float, status: Callable[[], int]) -> None:

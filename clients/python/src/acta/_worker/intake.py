@@ -1,16 +1,13 @@
 """Claims until the server says that a robot has run out of work, and reports what it leaves."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 
 from .._producing.producer import BaseQueue
 from .._runtime.logger import logger
 from .attempt import Attempt
-from .claims import LONG_POLL
+from .claims import LONG_POLL, Explain, Verdict
 from .queue_worker import QueueWorker
-from .verdict import Explain, Verdict
 
 
 class Intake:

@@ -6,6 +6,7 @@ import inspect
 from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
 from datetime import datetime
+from itertools import chain
 from pathlib import Path
 from typing import Any, NoReturn, TypeVar, cast
 
@@ -49,10 +50,6 @@ def current_item() -> Item:
     if (item := _current.get()) is None:
         raise ActaError("no item is being processed here; call current_item() in a task that a worker runs")
     return item
-
-
-def attempt_of(item: Item) -> Attempt:
-    return item._attempt
 
 
 def make_current(item: Item) -> Iterator[None]:
@@ -297,7 +294,7 @@ class Item(Job):
     def patched(self, name: str) -> bool:
         """False for a job that went past this place before the call was there, else true. The answer is saved."""
         attempt = self._attempt
-        return bool(waits.patched(attempt, name, steps.due_failures(attempt, attempt.history.scope)))
+        return bool(waits.patched(attempt, name, attempt.unsaved.due(attempt.history.scope)))
 
     @misuse.ends_run
     def spawn(
@@ -328,7 +325,7 @@ class Item(Job):
 
     def dependencies(self, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List the jobs that this one ran after, with their outputs, in the order of its `after`."""
-        return family.related(self._attempt, "dependencies", status=status)
+        return chain.from_iterable(family.related_pages(self._attempt, "dependencies", status=status))
 
     def attachments(self) -> list[Attachment]:
         """List the files that the job was added with."""

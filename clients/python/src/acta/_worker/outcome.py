@@ -1,7 +1,7 @@
 """How a claim ends, in the form that the settle request takes."""
 
 import traceback
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Literal
 
 from .._encryption.cipher import Cipher
@@ -16,7 +16,7 @@ from .._model.errors import (
     UnsavableResult,
 )
 from .._model.json import UNENCODABLE, snapshot
-from .._model.wire import Duration, fields, format_ms, text, to_ms
+from .._model.wire import Duration, fields, text, utc_text
 
 Outcome = dict[str, Any]
 # Why a worker leaves a job to another.
@@ -33,7 +33,7 @@ REFUSED_CODE = "invalid-outcome"
 _MAX_TEXT = 64 * 1024
 # For a message that one request may repeat for each job of a batch.
 _MAX_SHARED_BYTES = 1024
-_POSTPONE_MS = 30_000
+_POSTPONEMENT = timedelta(seconds=30)
 _STOP_MESSAGES = {
     "timeout": "the attempt did not finish within its timeout",
     "shutdown": "the worker shut down before the handler had finished",
@@ -99,7 +99,7 @@ def message_of(outcome: Outcome) -> str | None:
 
 def postponed(now: datetime) -> Outcome:
     """A short snooze, for a job that this worker cannot continue with this server."""
-    return {"outcome": "snooze", "until": format_ms(to_ms(now) + _POSTPONE_MS)}
+    return {"outcome": "snooze", "until": utc_text(now + _POSTPONEMENT)}
 
 
 def substitutes(outcome: Outcome, refusal: Exception, now: datetime) -> list[Outcome]:

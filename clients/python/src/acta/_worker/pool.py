@@ -21,7 +21,7 @@ from .attempt import Attempt
 from .batches.collector import Batches, is_answer_overdue, is_overdue, prepare
 from .call import Call
 from .exiting import disown_pool_threads
-from .health.check import Health
+from .health import Health
 from .intake import Intake
 from .outcome import HELD_BACK
 from .queue_worker import MAX_PER_REQUEST

@@ -13,9 +13,8 @@ from typing import Any, TypeVar, cast
 from .._hooks.middleware import Chain
 from .._hooks.tracing import Untraced
 from .._model.errors import ActaError, ApiError
-from .._model.exchange import Response
 from .._model.remainder import suggest
-from .._model.request import LONG_PATIENCE, Operation, Request
+from .._model.request import LONG_PATIENCE, Operation, Request, Response
 from .._model.wire import FOREVER, Duration, bare_names, fields, parse_time
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
@@ -25,14 +24,13 @@ from .._transport.http import Http
 from .._version import __version__
 from .ahead import CLAIMS_AHEAD, Ahead
 from .attempt import Attempt
-from .claims import LONG_POLL, Claim, Warnings, poll
+from .claims import LONG_POLL, Claim, Explain, Verdict, Warnings, poll
 from .facts import Observed, Origin
 from .outcome import REFUSED_CODE, RELEASE, Outcome, failure, give_back, substitutes
 from .shutdown import Shutdown, was_signalled
 from .siblings import Life
 from .stalls import stalls
 from .undecryptable import decrypt_claimed
-from .verdict import Explain, Verdict
 
 T = TypeVar("T")
 

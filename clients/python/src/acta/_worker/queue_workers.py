@@ -13,14 +13,13 @@ from .._producing.producer import BaseQueue
 from .._producing.schedule import Declaration
 from .._runtime.logger import logger
 from .attempt import Attempt
-from .claims import Claim, poll
+from .claims import Claim, Explain, Verdict, poll
 from .handlers import Handlers
 from .order import Order
 from .queue_worker import RECOVERY_TIMEOUT, QueueWorker, queue_worker_of
 from .served import FAILURE_SUFFIX
 from .shutdown import join_until
 from .siblings import Life
-from .verdict import Explain, Verdict
 
 Stopped = Callable[[], bool]
 
@@ -101,8 +100,8 @@ class QueueWorkers:
     def _register_failures(self, retry_while: Callable[[], bool]) -> None:
         """Have the ledger keep final failures for the on-failure handlers."""
         while self._unregistered:
-            path, body = self._unregistered[-1]._path, fields({"names": self._failure_names})
-            self._first.http.send("POST", f"{path}/on-failure", body, headers=bare_names(path), retry_while=retry_while)
+            http, path, body = self._first.http, self._unregistered[-1]._path, fields({"names": self._failure_names})
+            http.request("POST", f"{path}/on-failure", body, headers=bare_names(path), retry_while=retry_while)
             self._unregistered.pop()
 
     def claim(self, count: int, wait: float, stopped: Stopped, explain: Explain | None = None) -> list[Attempt]:
@@ -124,7 +123,7 @@ class QueueWorkers:
     def _announce_stop(self) -> None:
         try:
             with Untraced():
-                self._first.http.send("POST", "/workers/stopping", {}, headers=self._first.life.headers)
+                self._first.http.request("POST", "/workers/stopping", {}, headers=self._first.life.headers)
         except (ActaError, RuntimeError) as error:  # The poll then ends by itself.
             logger.debug("could not end the long poll: %s", error)
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from .._hooks.tracing import Untraced
 from .._model.errors import ActaError, ApiError
-from .._model.exchange import Response
+from .._model.request import Request, Response
 from .._runtime.clock import monotonic
 from .._runtime.logger import logger
 from .._transport.http import Http
@@ -149,5 +149,5 @@ class Life:
 
     def _report(self, workers: list[str], timeout: float, retry_while: Callable[[], bool]) -> Response:
         with Untraced():
-            body = {"workers": workers}
-            return self._http.send("POST", "/workers/deaths", body, timeout=timeout, retry_while=retry_while)
+            request = Request("POST", "/workers/deaths", {"workers": workers}, patience=timeout)
+            return self._http.perform(request, retry_while)

@@ -7,22 +7,10 @@ import sys
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
-from weakref import WeakSet
 
-from .._runtime.process import at_fork
 from .._runtime.signs import Held, folders, hold, is_dead, is_private
 
 _ID = re.compile("[0-9a-f]{13}")
-_all_held: "WeakSet[Held]" = WeakSet()
-
-
-def _close_inherited() -> None:
-    """The children of a process pool outlive a killed worker, and must not make it look alive."""
-    for held in list(_all_held):
-        held.close()
-
-
-at_fork(after_in_child=_close_inherited)
 
 
 def _create_folders() -> list[Path]:
@@ -57,8 +45,7 @@ class Signs:
     def put_up(self, worker: str) -> None:
         for path in self._paths(worker):
             with suppress(OSError):
-                self._held.append(held := hold(path))
-                _all_held.add(held)
+                self._held.append(hold(path))
                 if is_dead(str(path)):  # Some file systems cannot tell.
                     self._held.pop().close()
                     path.unlink()

@@ -14,14 +14,14 @@ from typing_extensions import Self, Unpack
 
 from .._attachments.source import list_files
 from .._encryption.cipher import Cipher
-from .._items.new_items import TASK_QUEUE, encode_items
+from .._items.new_items import TASK_QUEUE, accepted, encode_items
 from .._items.options import ItemOptions, NewItem
-from .._items.typed import accepted
 from .._model.job import Added, Staged
 from .._model.request import Operation
 from .._model.wire import FOREVER, NAME_RULE, Duration, is_name
 from .._producing import keys
 from .._producing.producer import BaseQueue
+from .._runtime.stages import complete
 from .handlers import Handler
 from .item import Item
 from .signature import Signature
@@ -80,19 +80,19 @@ class Task(Generic[P, R]):
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Added:
         """Add a job. Raises TypeError or ValueError if the arguments do not fit the function."""
-        return self._queue._add([self.item(*args, **kwargs)])[0]
+        return complete(self._queue._add([self.item(*args, **kwargs)], is_async=False))[0]
 
     async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Added:
         """Like `enqueue`, as a coroutine."""
-        return (await self._queue._add_async([self.item(*args, **kwargs)]))[0]
+        return (await self._queue._add([self.item(*args, **kwargs)], is_async=True))[0]
 
     def enqueue_in(self, connection: Any, /, *args: P.args, **kwargs: P.kwargs) -> Staged:
         """Add a job in a connection's transaction, as `Queue.enqueue_in` does."""
-        return self._queue._stage(connection, [self.item(*args, **kwargs)])[0]
+        return complete(self._queue._stage(connection, [self.item(*args, **kwargs)], is_async=False))[0]
 
     async def enqueue_in_async(self, connection: Any, /, *args: P.args, **kwargs: P.kwargs) -> Staged:
         """Like `enqueue_in`, for an async connection or session."""
-        return (await self._queue._stage_async(connection, [self.item(*args, **kwargs)]))[0]
+        return (await self._queue._stage(connection, [self.item(*args, **kwargs)], is_async=True))[0]
 
     @overload
     def result(self: Task[P, Coroutine[Any, Any, T]], job_id: str, timeout: Duration = FOREVER) -> T: ...

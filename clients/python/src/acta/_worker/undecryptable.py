@@ -1,7 +1,5 @@
 """What becomes of a claimed job that has a value which this robot cannot decrypt."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from .._model.errors import BusinessException, MissingKey, Suspend, Undecryptable

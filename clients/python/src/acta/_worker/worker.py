@@ -2,12 +2,10 @@
 
 import asyncio
 import copy
-import threading
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, ExitStack
 from functools import partial
-from typing import Any, Generic, Literal, ParamSpec, TypeVar, overload
+from typing import Any, Generic, Literal, ParamSpec, TypeVar, cast, overload
 
 from typing_extensions import Self, Unpack
 
@@ -19,14 +17,14 @@ from .._producing.schedule import Declaration, ScheduleOptions
 from .._runtime.logger import logger
 from .._runtime.loops import loops
 from .._runtime.process import PerProcess
+from .._runtime.threads import start_daemon
 from .._transport.http import Http
 from . import django_hooks
 from .batches.collector import Batches
 from .call import Registration
 from .exiting import keep_handler_threads_apart
 from .handlers import BatchHandler, Handler, Handlers
-from .health.check import Health
-from .health.server import Probe, parse_address
+from .health import Health, Probe, parse_address
 from .in_process import InProcess
 from .intake import Intake
 from .isolation.child import SetUp, refuse_while_loading
@@ -123,12 +121,7 @@ class Worker:
         """
         if callable(name):
             return self.handler()(name)
-
-        def register(function: H) -> H:
-            self._handlers.add(name, Registration(function))
-            return function
-
-        return register
+        return self._decorator(name)
 
     def batch_handler(self, name: str, /, *, size: int, wait: Duration = 0) -> Callable[[B], B]:
         """Register a function for lists of up to `size` items of one name and queue. A call takes one slot.
@@ -143,12 +136,7 @@ class Worker:
             raise ValueError(f"size must be an integer from 1 to {_MAX_BATCH}, not {size!r}")
         if (limit := seconds("wait", wait)) == FOREVER:
             raise ValueError("wait must be finite, or a batch that does not fill would never run")
-
-        def register(function: B) -> B:
-            self._handlers.add(name, Registration(function, size, limit))
-            return function
-
-        return register
+        return cast(Callable[[B], B], self._decorator(name, size, limit))
 
     @overload
     def on_failure(self, name: str | Task[..., Any] | None = None, /) -> Callable[[H], H]: ...
@@ -166,12 +154,7 @@ class Worker:
             return self.on_failure()(name)
         elif name is not None and not is_name(name):
             raise ValueError(f"on_failure takes an acta.Task or a job name of {NAME_RULE}, not {name!r}")
-
-        def register(function: H) -> H:
-            self._handlers.add(name, Registration(function), on_failure=True)
-            return function
-
-        return register
+        return self._decorator(name, on_failure=True)
 
     @overload
     def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
@@ -287,6 +270,13 @@ class Worker:
     def _grace_at_stop(self) -> float | None:
         return None if self._stops_at_once else self._grace
 
+    def _decorator(self, name: str | None, size: int = 0, wait: float = 0, on_failure: bool = False) -> Any:
+        def register(function: H) -> H:
+            self._handlers.add(name, Registration(function, size, wait), on_failure)
+            return function
+
+        return register
+
     def _serving(self, served: Served) -> Self:
         """A copy for other queues. Tasks that are imported later can still name any of this worker's."""
         worker = copy.copy(self)
@@ -311,20 +301,10 @@ class Worker:
     def _start(self, shutdown: Shutdown, wait: float, wait_for_limits: bool) -> asyncio.Future[None]:
         """Claims, heartbeats and settles stay on threads, so that a busy loop loses no lease."""
         loop = asyncio.get_running_loop()
-        done: Future[None] = Future()
         if self._stops_at_once and not self._isolation:
             keep_handler_threads_apart(loop)
-
-        def work() -> None:
-            try:
-                self._work(shutdown, loop, wait, wait_for_limits)
-            except BaseException as error:
-                done.set_exception(error)
-            else:
-                done.set_result(None)
-
-        threading.Thread(target=work, name="acta-worker", daemon=True).start()
-        return asyncio.wrap_future(done)
+        work = partial(self._work, shutdown, loop, wait, wait_for_limits)
+        return asyncio.wrap_future(start_daemon("acta-worker", work))
 
     def _work(
         self, shutdown: Shutdown, loop: asyncio.AbstractEventLoop | None, wait: float, wait_for_limits: bool

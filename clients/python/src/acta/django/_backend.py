@@ -19,6 +19,7 @@ from .._model.job import Job, Staged
 from .._model.json import snapshot
 from .._model.wire import is_name
 from .._producing import operations
+from .._runtime.stages import complete
 from .._transaction import outbox
 from .._worker.worker import Worker
 from . import _jobs, _results
@@ -63,7 +64,7 @@ class Backend(BaseTaskBackend):
             target.enqueue_many_in(connection, items)
             _after_commit([connection], partial(self._announce, result))
         else:
-            target._middleware.enqueue(target.name, items, partial(self._send_after_commit, target, result))
+            complete(target._middleware.enqueue(target.name, items, partial(self._send_after_commit, target, result)))
         return result
 
     def get_result(self, result_id: str) -> Result:
@@ -79,9 +80,9 @@ class Backend(BaseTaskBackend):
             raise TaskResultDoesNotExist(result_id)
         return result
 
-    def _send_after_commit(self, target: Queue, result: Result, items: list[NewItem]) -> list[Staged]:
+    async def _send_after_commit(self, target: Queue, result: Result, items: list[NewItem]) -> list[Staged]:
         def send() -> None:
-            context.run(target._http.run, operations.enqueue_many(target._path, items, None))
+            context.run(target._http.run, operations.add(target._path, encode_items(items), None))
             self._announce(result)
 
         in_use, context = connections.all(initialized_only=True), copy_context()

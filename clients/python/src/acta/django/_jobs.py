@@ -9,9 +9,8 @@ from django.utils import timezone
 from django.utils.module_loading import import_string
 from typing_extensions import Unpack
 
-from .._items.new_items import encode_items
+from .._items.new_items import accepted, encode_items
 from .._items.options import ItemOptions, NewItem, check_options
-from .._items.typed import accepted
 from .._worker.facts import invalid_payload
 from .._worker.signature import read_signature
 from ._framework import base

@@ -14,7 +14,7 @@ from .._model.errors import AttemptTimedOut, Cancelled, LeaseLost, UnsavableResu
 from .._model.job import Job
 from .._worker.call import Registration
 from .._worker.facts import blame_payload
-from .._worker.item import Item, attempt_of
+from .._worker.item import Item
 from . import _results
 from ._framework import base, normalize_json, signals, task_backends
 from ._jobs import NotATask, arguments_bind, import_task, options_of
@@ -71,7 +71,7 @@ class _TaskRun:
     def __init__(self, backend: Any, item: Item) -> None:
         self.result = _results.of_job(item, backend._settings.name_of(item.queue), backend.alias)
         self._sender = type(backend)
-        self._attempt = attempt_of(item)
+        self._attempt = item._attempt
 
     def run(self) -> Any:
         self._send(signals.task_started)

@@ -18,8 +18,7 @@ from .._producing.producer import BaseQueue
 from .._runtime.logger import logger
 from ._any_queue import DeclaredQueues, queues_known_to_every_worker, queues_of_imported_tasks
 from ._jobs import check_task_options
-from ._ledger import check_ledger, server_of
-from ._relay import RelayingWorker, leave_relay_to_workers
+from ._ledger import RelayingWorker, check_ledger, leave_relay_to_workers, server_of
 from ._running import TaskHandler
 
 _OPTIONS = ("CLIENT", "DATABASE", "JOB", "LEDGER", "MIDDLEWARE", "QUEUE_PREFIX", "WORKER")

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from ..._model.errors import ActaError
 from ..._model.wire import Duration
-from ..._runtime.logging import configure_logging
+from ..._runtime.logger import configure_logging
 from ..._runtime.process import exit_child
 from ..._transport.endpoint import Endpoint
 from ..._transport.http import Http

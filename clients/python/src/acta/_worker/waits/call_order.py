@@ -1,9 +1,8 @@
-"""Tells whether an async call of a name is bound to come after the last one, or only happens to in this run."""
-
-from __future__ import annotations
+"""Tells whether a call of a name is bound to come after the last one, or only happens to in this run."""
 
 import asyncio
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import ContextVar
@@ -17,6 +16,10 @@ from ..._runtime.threads import Runner, current_runner
 _moments = count(1)
 # The last return in the handler's own task. A task inherits it, which shows what had returned before its creation.
 _inherited: ContextVar[int] = ContextVar("acta.last_return", default=0)
+# The mark of a call on a blocking handler's own thread, or in any task of an async handler.
+_OWN = object()
+# The marks of the other calls that this context has made. Django's bridges hand them back to their callers.
+_made: ContextVar[frozenset[object] | None] = ContextVar("acta.thread_marks", default=None)
 
 
 class Return(NamedTuple):
@@ -92,3 +95,38 @@ def _woken_by(future: asyncio.Future[Any]) -> Iterator[Any]:
         # Such a `wait` may end without this future.
         if not any(each is asyncio.FIRST_COMPLETED for each in enclosed):
             yield from enclosed
+
+
+def note_handlers_context() -> None:
+    _made.set(frozenset())
+
+
+class ThreadOrder:
+    """Of one scope. A pool may run parallel branches on one thread, so only the owner's counts as a single branch."""
+
+    def __init__(self) -> None:
+        # The thread of the handler, or the one that runs the step's function.
+        self.owner: threading.Thread | None = None
+        # For each name, the mark of its last call.
+        self._marks: dict[tuple[str, ...], object] = {}
+
+    def is_parallel(self, identity: tuple[str, ...], is_blocking: bool) -> bool:
+        """Note a call, and return whether another branch may have made the last one of its name."""
+        last, made = self._marks.get(identity), _made.get()
+        if is_blocking and not _is_in_async_to_sync():
+            self._marks[identity] = mark = _OWN if threading.current_thread() is self.owner else object()
+        elif not is_blocking and asyncio._get_running_loop():
+            self._marks[identity] = mark = _OWN
+        else:
+            # A thread cannot know which task awaits it, so only its context can show that it has made the last call.
+            self._marks[identity] = mark = object()
+            # A pool's own context, as under `run_in_executor`, would hand the mark on to other branches.
+            if made is not None:
+                _made.set(made - {last} | {mark})
+        return last not in (None, mark) and last not in (made or ())
+
+
+def _is_in_async_to_sync() -> bool:
+    """Django's bridge runs the coroutine on another thread, and lends its caller's thread to all branches of that."""
+    bridge = getattr(sys.modules.get("asgiref.sync"), "AsyncToSync", None)
+    return bridge is not None and getattr(bridge.executors, "current", None) is not None

@@ -1,7 +1,5 @@
 """Asks the ledger whether the transactions of a run's steps have committed, before anything relies on that."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ..._model.errors import ActaError, FinalFailure, Uncommitted

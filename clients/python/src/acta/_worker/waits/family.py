@@ -1,13 +1,10 @@
 """Reads a claimed job's children and dependencies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain
 from typing import Any, NamedTuple
 
 from ..._model.request import Listing
-from ..._model.wire import job_path
 from ..._model.workflow import ChildCounts, JobResult, LinkStatus
 from ..attempt import Attempt
 from ..undecryptable import decrypt
@@ -66,16 +63,11 @@ def children_pages(
         yield from in_callers_order(steps.read(attempt), pages)
 
 
-def related(attempt: Attempt, route: str, **selection: Any) -> Iterator[JobResult]:
-    for page in related_pages(attempt, route, **selection):
-        yield from page
-
-
 def related_pages(attempt: Attempt, route: str, **selection: Any) -> Iterator[list[JobResult]]:
     listing = Listing(route, JobResult._parse, selection)
     request = listing.first()
     while request:
-        page = _get(attempt, route, request.params)
+        page = attempt.get(route, request.params)
         # A token that has lost the claim may get only ids and statuses, which must not pass for empty outputs.
         if any("queue" not in job and job["status"] != "missing" for job in page["items"]):
             attempt.confirm_lease()
@@ -83,9 +75,3 @@ def related_pages(attempt: Attempt, route: str, **selection: Any) -> Iterator[li
             raw.update(payload=decrypt(attempt, raw.get("payload")), output=decrypt(attempt, raw.get("output")))
         yield [listing.parse(raw) for raw in page["items"]]
         request = listing.after(request, page)
-
-
-def _get(attempt: Attempt, route: str, params: dict[str, Any] | None) -> Any:
-    attempt.holder.owner.require(attempt.id)
-    with attempt.explaining_refusals():
-        return attempt.holder.get(f"{job_path(attempt.id)}/{route}", params)

@@ -16,8 +16,7 @@ from typing import Any
 from weakref import ref
 
 from ..._runtime.threads import Runner, current_runner
-from .call_order import CallOrder, Return
-from .thread_order import ThreadOrder, note_handlers_context
+from .call_order import CallOrder, Return, ThreadOrder, note_handlers_context
 
 SPAWN_PREFIX = "acta.spawn:"
 # The second and later calls of a name.

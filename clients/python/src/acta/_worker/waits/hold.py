@@ -1,11 +1,9 @@
 """Holds a job's limit for all workers, and snoozes the job for as long."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from ..._model.errors import ApiError, LeaseLost, Suspend
-from ..._model.wire import Duration, fields, format_ms, parse_time, seconds, timestamp, to_ms
+from ..._model.wire import Duration, fields, parse_time, seconds, timestamp, utc_text
 from ..._runtime.logger import logger
 from ..attempt import Attempt
 from . import misuse
@@ -43,6 +41,6 @@ def hold(attempt: Attempt, until: datetime | Duration, limit: str | None, warns:
         if warns:
             logger.warning("%s waits, but holds no limit: %s", attempt.id, error)
         end = until if isinstance(until, datetime) else attempt.now() + timedelta(seconds=seconds("until", until))
-    attempt.pending.add(Held, {"until": format_ms(to_ms(end))})
+    attempt.pending.add(Held, {"until": utc_text(end)})
     attempt.pending.is_held = True
     return end

@@ -3,8 +3,6 @@
 Such a call is late. Its cause may be the handler's own timer, to which the open calls have then lost a race.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Keeps parallel branches from calling one name. Its calls are told apart by their order, which must not vary."""
 
-from __future__ import annotations
-
 from weakref import ref
 
 from ..._model.errors import ActaError, FinalFailure

@@ -1,7 +1,5 @@
 """The waits of a run that are not over. The server joins them into one outcome."""
 
-from __future__ import annotations
-
 from ..outcome import RELEASE, Outcome
 
 # A `signal` and an `until`, as the server describes a wait.

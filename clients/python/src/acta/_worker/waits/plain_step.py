@@ -1,7 +1,5 @@
 """A step whose result is saved by a request of its own."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -11,22 +9,19 @@ from ..uncommitted import WriteCheck
 from . import commits, misuse, steps
 from .history import AWAITED_PREFIX
 from .retries import StepOptions
-from .stages import GOES_ASYNC
 from .step_call import StepCall
-from .step_try import Failed, Try
+from .step_try import GOES_ASYNC, Failed, Try
 
 
 class PlainStep(StepCall):
+    _can_go_async = True
+
     def __init__(self, attempt: Attempt, name: str, work: Callable[[], Any], options: StepOptions) -> None:
         super().__init__(attempt, name, options)
         misuse.check_function(name, work)
         self._work = work
         # What the function of a blocking call has returned, until the caller awaits the step.
         self._unawaited: tuple[Try, WriteCheck, Awaitable[Any]] | None = None
-
-    @property
-    def _can_go_async(self) -> bool:
-        return True
 
     async def _run_once(self) -> Any:
         if self._unawaited:

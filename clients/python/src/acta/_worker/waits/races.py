@@ -1,16 +1,20 @@
 """Lets a wait or a call that has lost a race lose it in later runs too, although those may find that it is over."""
 
-from __future__ import annotations
-
+import asyncio
 import math
 from collections.abc import Callable, Iterator
+from concurrent import futures
 from contextlib import contextmanager
 
+from ..._runtime.clock import monotonic
 from ..attempt import Attempt
 from ..replay_order import OpenWait
 from . import steps
 from .history import AFTER_PREFIX, LATE_PREFIX, LOST_PREFIX
 from .late_calls import Lateness
+
+# How often a held call looks whether the run is ending.
+_TICK = 0.02
 
 
 @contextmanager
@@ -56,3 +60,27 @@ def _note_losers(attempt: Attempt, has_lost: Callable[[OpenWait], bool]) -> None
     for wait in filter(has_lost, attempt.order.waits.copy()):
         if wait.kind != "retry" and LOST_PREFIX + wait.id not in steps.read(attempt):
             attempt.unsaved.notes[LOST_PREFIX + wait.id] = True
+
+
+async def hold_overtaken(attempt: Attempt, call_id: str, called_at: float, is_async: bool) -> None:
+    """Hold back a call that late ones have overtaken in an earlier run, until this run has come to those too.
+
+    Without `is_async`, it never suspends.
+    """
+    history = attempt.history
+    # A call that keeps the handler itself from going on is in no race.
+    if call_id not in history.overtaken or history.is_owner or (not is_async and asyncio._get_running_loop()):
+        return
+    overtaken = history.overtaken[call_id]
+    until = called_at + overtaken["patienceMs"] / 1000
+    for key in overtaken["by"]:
+        if (arrival := history.late_arrivals[key]).done():
+            continue
+        wrapped = asyncio.wrap_future(arrival) if is_async else None
+        while not arrival.done() and monotonic() < until and not _is_ending(attempt):
+            await asyncio.wait([wrapped], timeout=_TICK) if wrapped else futures.wait([arrival], _TICK)
+
+
+def _is_ending(attempt: Attempt) -> bool:
+    has_end = attempt.stop or attempt.outcome or attempt.ending
+    return bool(has_end or attempt.pending.is_leaving or attempt.calls.is_ending)

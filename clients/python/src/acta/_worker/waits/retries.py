@@ -1,7 +1,5 @@
 """A step's options, and the pause before its next try. The server decides how long that is."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable, Mapping
@@ -48,7 +46,7 @@ class StepOptions:
         if self.timeout == 0:
             raise ValueError("a step's timeout must be longer than 0")
         self.errors = list(errors)
-        if not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in self.errors):
+        if self.errors and not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in self.errors):
             raise TypeError(f"errors must be a list of exception classes, not {errors!r}")
 
 

@@ -1,7 +1,5 @@
 """What has to be asked or saved before a run may succeed or wait."""
 
-from __future__ import annotations
-
 from ..._model.errors import ActaError, FinalFailure, LeaseLost, Suspend, ungroup
 from ..attempt import Attempt
 from . import commits, steps

@@ -1,7 +1,5 @@
 """The saved form of a step's error, from which later runs get one that the same `except` takes."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Iterator

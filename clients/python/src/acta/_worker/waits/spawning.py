@@ -16,6 +16,7 @@ from ..._model.request import LONG_PATIENCE
 from ..._model.wire import bare_names, job_path, qualify, queue_path
 from ..._model.workflow import Spawned
 from ..._producing.producer import BaseQueue
+from ..._runtime.stages import complete
 from ..attempt import Attempt
 from ..served import FAILURE_SUFFIX
 from . import spawn_parts, steps
@@ -87,7 +88,7 @@ class Spawn(StepCall):
             usual = _usual_queue(attempt, queue)
             queues = [cast(str, item.get(TASK_QUEUE, usual)) if queue is None else usual for item in given]
             spawn = _Spawn(attempt, self._step, children, queues, self._detached)
-            spawn.add(list(dict.fromkeys(map(str, queues or [usual]))))
+            complete(spawn.add(list(dict.fromkeys(map(str, queues or [usual])))))
         except (Cancelled, LeaseLost):
             raise
         except Exception as error:
@@ -122,21 +123,21 @@ class _Spawn:
         self._detached = detached
         self._parts: list[Part] = []
 
-    def add(self, queues: list[str]) -> None:
+    async def add(self, queues: list[str]) -> None:
         """Send inside the enqueue hooks of all these queues, so that a hook that refuses leaves no child behind."""
         queue, *others = queues
         indexes = [index for index, own in enumerate(self._queues) if own == queue]
 
-        def send(children: list[NewItem]) -> Spawned:
+        async def send(children: list[NewItem]) -> Spawned:
             for index, child in zip(indexes, children, strict=True):
                 self._children[index] = child
             if others:
-                self.add(others)
+                await self.add(others)
             else:
                 self._send(queue)
             return spawn_parts.join(self._saved, _layout(part for part in self._parts if part.queue == queue))
 
-        self._attempt.holder.middleware.enqueue(queue, [self._children[index] for index in indexes], send)
+        await self._attempt.holder.middleware.enqueue(queue, [self._children[index] for index in indexes], send)
 
     def _send(self, last_queue: str) -> None:
         batch = encode_items(self._children)
@@ -182,15 +183,13 @@ class _Spawn:
         if part.queue != attempt.queue:
             body["queue"] = part.queue
         path, patience = f"{job_path(attempt.id)}/children", LONG_PATIENCE + len(items) / _SPAWNED_PER_SECOND
+        headers = trace_headers() | self._bare_names
         # The step's name makes a repeat harmless.
         with attempt.explaining_refusals():
             try:
-                return attempt.holder.post(
-                    path, body, headers=trace_headers() | self._bare_names, timeout=patience
-                ).json()
+                return attempt.holder.post(path, body, headers, patience).json()
             except LeaseLost as error:
-                if attempt.outcome is None:
-                    attempt.holder.lose(attempt, str(error))
+                attempt.lose(str(error))
                 raise
             except ApiError as error:
                 _name_callers_item(error, part)

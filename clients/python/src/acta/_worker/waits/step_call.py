@@ -1,8 +1,7 @@
 """Leads one call of a plain step, a transactional step or a spawn to its outcome: a saved one, or that of its tries."""
 
-from __future__ import annotations
-
 import asyncio
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
 from functools import partial
@@ -10,15 +9,15 @@ from typing import Any, TypeVar
 
 from ..._model.errors import ActaError, Cancelled, FinalFailure
 from ..._runtime.clock import monotonic
+from ..._runtime.stages import complete
 from ..attempt import Attempt
-from . import commits, overtaken, races, saved_errors, steps
+from . import commits, races, saved_errors, steps
 from .history import AWAITED_NOTE_PREFIX, AWAITED_PREFIX, FAILED_PREFIX, UNDONE_PREFIX, Scope, Slot, short
 from .late_calls import Lateness
 from .open_name import OpenName
 from .retries import Retry, StepOptions
-from .stages import GOES_ASYNC, complete
-from .step_replay import Replay, follow_replays
-from .step_try import Failed, Try
+from .step_replay import Replay
+from .step_try import GOES_ASYNC, Failed, Try
 from .unsaved import StepFailure
 
 T = TypeVar("T")
@@ -26,6 +25,8 @@ T = TypeVar("T")
 
 class StepCall(ABC):
     """Its stages are coroutines, which never suspend until `is_async` is set."""
+
+    _can_go_async = False
 
     def __init__(self, attempt: Attempt, name: str, options: StepOptions, prefix: str = "") -> None:
         steps.check_name(name)
@@ -129,7 +130,8 @@ class StepCall(ABC):
             inner = self._attempt.unsaved.drop_inside(self._try.scope) if self._try else []
             if not await self._retry(outcome.error):
                 await self._keep_place()
-                self._note_failure(outcome.error, self._is_spent or any(each.is_spent for each in inner))
+                saved = saved_errors.describe(outcome.error, self._attempt.cipher.encrypts)
+                self._add_unsaved(saved, outcome.error, self._is_spent or any(each.is_spent for each in inner))
                 return outcome
         if outcome is not GOES_ASYNC:
             await self._keep_place()
@@ -137,8 +139,10 @@ class StepCall(ABC):
 
     async def _keep_place(self) -> None:
         """For an outcome of this run."""
-        await overtaken.hold(self._attempt, self._slot.id, self._called_at, self.is_async)
-        await follow_replays(self._attempt, self.is_async)
+        if self._history.overtaken:
+            await races.hold_overtaken(self._attempt, self._slot.id, self._called_at, self.is_async)
+        if self.is_async and self._attempt.order.is_holding:  # A new outcome comes after all saved ones.
+            await self._attempt.order.hold(self._attempt.calls, math.inf)
 
     def _enter_race(self) -> None:
         if not self._history.is_owner:
@@ -154,7 +158,7 @@ class StepCall(ABC):
         await self._check_start()
         await self._open_name.hold(self.is_async)
         if self.is_async or self._history.saved is None:
-            await self._guarded(steps.read_async(attempt) if self.is_async else _call(steps.read, attempt))
+            await self._guarded(steps.read_async(attempt) if self.is_async else self._request(steps.read, attempt))
         failures = attempt.unsaved.failures
         if failures and any(each.name == self._name and each.scope is scope for each in failures):
             await self._check_rollbacks()
@@ -221,7 +225,7 @@ class StepCall(ABC):
         if self.is_async:
             failures = await steps.due_failures_async(attempt, scope, self._name)
         else:
-            failures = steps.due_failures(attempt, scope, self._name)
+            failures = attempt.unsaved.due(scope, self._name)
         if failures or attempt.unsaved.notes:
             await self._request(steps.save_unsaved, attempt, scope, failures)
 
@@ -241,9 +245,6 @@ class StepCall(ABC):
         self._is_spent = not await Retry(self._attempt, self._slot, self._options, error).wait(self.is_async)
         return not self._is_spent
 
-    def _note_failure(self, error: Exception, is_spent: bool) -> None:
-        self._add_unsaved(saved_errors.describe(error, self._attempt.cipher.encrypts), error, is_spent)
-
     def _note_abandonment(self) -> None:
         self._open_name.was_cancelled = True
         if self._try:
@@ -260,12 +261,8 @@ class StepCall(ABC):
             StepFailure(self._slot.id, self._name, self._scope, value, error, bystanders, is_spent, note=note)
         )
 
-    @property
-    def _can_go_async(self) -> bool:
-        return False
-
     async def _request(self, method: Callable[..., T], *arguments: Any) -> T:
-        return await steps.request(self._attempt, self.is_async, method, *arguments)
+        return await self._attempt.in_thread(method, *arguments) if self.is_async else method(*arguments)
 
     async def _to_the_end(self, method: Callable[..., T], *arguments: Any) -> T:
         """Like `_request`, but a cancel waits for it. Releasing a job before its work is saved would repeat that."""
@@ -297,7 +294,3 @@ def _unwrap(outcome: Any) -> Any:
         return outcome
     finally:
         del outcome  # An error's traceback holds this frame.
-
-
-async def _call(method: Callable[..., T], *arguments: Any) -> T:
-    return method(*arguments)

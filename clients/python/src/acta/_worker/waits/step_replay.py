@@ -1,7 +1,5 @@
 """Hands a call the outcome that an earlier run has saved, in the order in which that run got its outcomes."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable
@@ -10,7 +8,7 @@ from weakref import ref
 
 from ..._model.errors import ActaError, FinalFailure
 from ..attempt import Attempt
-from . import overtaken, saved_errors, steps
+from . import races, saved_errors, steps
 from .history import FAILED_PREFIX, SPAWN_PREFIX, Scope, Slot
 from .unsaved import StepFailure
 
@@ -28,7 +26,7 @@ class Replay:
 
     async def take_turn(self) -> None:
         attempt, history = self._attempt, self._attempt.history
-        await overtaken.hold(attempt, self._slot.id, self._called_at, self._is_async)
+        await races.hold_overtaken(attempt, self._slot.id, self._called_at, self._is_async)
         # A task may have a rival that has not begun yet.
         may_race = history.has_overlapped or not history.is_owner
         if self._is_async and (may_race or not history.is_next(self._scope, self._slot)):
@@ -61,12 +59,6 @@ class Replay:
     def _note_reached(self) -> None:
         self._slot.is_reached = True
         self._attempt.history.reached.add(self._slot.id)
-
-
-async def follow_replays(attempt: Attempt, is_async: bool) -> None:
-    """A new outcome comes after all saved ones."""
-    if is_async and attempt.order.is_holding:
-        await attempt.order.hold(attempt.calls, math.inf)
 
 
 def _job_failer(attempt: Attempt) -> Callable[[str], ActaError]:

@@ -1,7 +1,5 @@
 """One call of a step's function: its scope, its times, its timeout and its span."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable
@@ -13,6 +11,9 @@ from ..._model.errors import Cancelled, LeaseLost, StepTimedOut, Suspend, ungrou
 from ..._runtime.clock import monotonic
 from ..attempt import Attempt
 from .history import Scope, current_scope
+
+# What a stage of a blocking call returns when it finds that its caller will await it.
+GOES_ASYNC = object()
 
 
 class Failed(NamedTuple):

@@ -1,15 +1,11 @@
 """Saving and reading the steps of a claimed job."""
 
-from __future__ import annotations
-
 import asyncio
-from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
 
 from ..._model.codec import describe_encrypted
 from ..._model.errors import ActaError, ApiError, Cancelled, LeaseLost, TooLarge, Undecryptable, UnsavableResult
-from ..._model.wire import job_path
 from ..attempt import Attempt
 from ..outcome import REFUSED_CODE
 from ..undecryptable import decrypt
@@ -18,7 +14,6 @@ from .history import AGAIN_PREFIX, AWAITED_PREFIX, ENTRY_PREFIX, FAILED_PREFIX, 
 from .step_types import Facts
 from .unsaved import StepFailure
 
-T = TypeVar("T")
 E = TypeVar("E", bound=Exception)
 
 _RESERVED = (
@@ -70,8 +65,7 @@ async def read_async(attempt: Attempt) -> dict[str, Any]:
 
 
 def _fetch(attempt: Attempt) -> dict[str, Any]:
-    with attempt.explaining_refusals():
-        reply = attempt.holder.get(f"{job_path(attempt.id)}/steps")
+    reply = attempt.get("steps")
     saved = {step["name"]: decrypt_step(attempt, step["name"], step["value"]) for step in reply["items"]}
     history, replay = attempt.history, reply["replay"]
     history.known = reply.get("known", {})
@@ -127,16 +121,12 @@ def end_run(attempt: Attempt, scope: Scope, error: E) -> E:
     return refuse(attempt, scope, error)
 
 
-def due_failures(attempt: Attempt, scope: Scope, name: str | None = None) -> list[StepFailure]:
-    return attempt.unsaved.due(scope, name) if attempt.unsaved.failures else []
-
-
 async def due_failures_async(attempt: Attempt, scope: Scope, name: str | None = None) -> list[StepFailure]:
     """A failure in another branch may still be on its way to end the handler."""
-    if not due_failures(attempt, scope, name):
+    if not attempt.unsaved.due(scope, name):
         return []
     await attempt.calls.let_cancellations_arrive()
-    due = due_failures(attempt, scope, name)
+    due = attempt.unsaved.due(scope, name)
     if due and attempt.calls.has_raised:  # The next run repeats those steps, so nothing may build on their failures.
         raise asyncio.CancelledError
     return [] if attempt.calls.is_ending else due
@@ -254,8 +244,3 @@ def result_of(attempt: Attempt, name: str, value: Any, types: Facts) -> Any:
         if attempt.cipher.encrypts:
             raise ValueError(describe_encrypted(f"the step {name!r} no longer fits its type", error)) from None
         raise
-
-
-async def request(attempt: Attempt, is_async: bool, method: Callable[..., T], *arguments: Any) -> T:
-    """Without `is_async`, it never suspends."""
-    return await attempt.in_thread(method, *arguments) if is_async else method(*arguments)

@@ -14,7 +14,7 @@ from ..._transaction.savepoints import NoTransaction, Savepoint, TransactionEnde
 from ..._transaction.staging import Statements
 from ..._transaction.step_record import CancelRequested, StepRecord, StepRefused, UnknownJob
 from ..attempt import Attempt
-from ..uncommitted import TransactionalWork
+from ..uncommitted.usage import TransactionalWork
 from . import commits, misuse, steps
 from .history import UNDONE_PREFIX, History
 from .retries import StepOptions

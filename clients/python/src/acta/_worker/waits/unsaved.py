@@ -1,7 +1,5 @@
 """The failures of a run's steps, and its notes. They are saved only once the handler goes on from them."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Set
 from dataclasses import dataclass
@@ -46,6 +44,8 @@ class Unsaved:
 
     def due(self, scope: Scope, name: str | None = None) -> list[StepFailure]:
         """The failures that the handler has acted on, if the caller now begins something. `name` is that of a call."""
+        if not self.failures:
+            return []
         runner, is_handling = ref(current_runner()), sys.exc_info()[1] is not None
         return [
             failure

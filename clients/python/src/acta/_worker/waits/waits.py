@@ -3,8 +3,6 @@
 Creating a wait fixes its identity, which depends on the order of the handler's calls. It makes no request.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import time
@@ -74,7 +72,7 @@ class Wait(ABC, Generic[T]):
 
     def run(self) -> T:
         with self.holding_name():
-            if not self.is_over(steps.due_failures(self._attempt, self.scope)):
+            if not self.is_over(self._attempt.unsaved.due(self.scope)):
                 self._attempt.pending.has_halted_owner |= self._history.is_owner
                 raise self._attempt.leave()
         return self.hand_over()
