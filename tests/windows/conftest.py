@@ -12,6 +12,8 @@ from support import tool
 
 BINARY = Path(os.environ["ACTA_TEST_ORCHESTRATOR"]).resolve()
 LAUNCHER = [] if sys.platform == "win32" else [tool("wine")]
+# It finds, freezes and kills processes through Linux.
+collect_ignore = [] if LAUNCHER else ["test_clients.py"]
 
 
 class Machine:
