@@ -106,7 +106,7 @@ pub struct PostgresStore {
     randoms: Option<Mutex<RandomBuffer>>,
     /// Generates ids when no random source is injected. It is locked only briefly.
     rng: std::sync::Mutex<Seeded>,
-    reports: Arc<Batcher<Namespace, report::TimedReport, acta_core::interface::Reported>>,
+    reporter: Arc<report::Reporter>,
     requests: Arc<requests::Requests>,
     outlooks: Arc<Batcher<(), outlook::Claims, Vec<Outlook>>>,
     lookups: Arc<lookups::Lookups>,
@@ -122,11 +122,11 @@ impl PostgresStore {
         let db = Arc::new(Connections::new(url, options.connections.saturating_sub(1))?);
         Ok(Self {
             notifier: Arc::new(Notifier::new(Arc::clone(&db))),
+            reporter: Arc::new(report::Reporter::new(Arc::clone(&db), options.clock.clone())),
             db,
             clock: options.clock,
             randoms: options.random.map(|random| Mutex::new(RandomBuffer::new(random))),
             rng: std::sync::Mutex::new(system_random()?),
-            reports: Arc::default(),
             requests: Arc::default(),
             outlooks: Arc::default(),
             lookups: Arc::default(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use acta_core::interface::{Beat, Claimant, Heartbeats, JobUpdate, Report, Reported};
 use acta_core::model::Period;
-use acta_core::{Error, JobId, Label, Namespace, Result, Span, Timestamp};
+use acta_core::{Clock, Error, JobId, Label, Namespace, Result, Span, Timestamp};
 use tokio_postgres::Row;
 
 use super::PostgresStore;
@@ -15,13 +15,24 @@ use super::composite::Composites;
 use super::connection::Connections;
 use super::connection::capacity::Call;
 use super::session::{params, statement};
+use crate::batcher::Batcher;
 
 /// A heartbeat never waits for a row lock. It retries up to this many times, with a pause in between.
 const BUSY_TRIES: usize = 400;
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
 
 /// A report, and when the function of its step ran.
-pub(super) type TimedReport = (Report, Option<Period>);
+type TimedReport = Arc<(Report, Option<Period>)>;
+
+/// Saves reports. Those for one job go in order, and those for different jobs of a queue share a commit.
+#[derive(Debug)]
+pub(super) struct Reporter {
+    db: Arc<Connections>,
+    clock: Option<Arc<dyn Clock>>,
+    of_jobs: Arc<Batcher<JobId, TimedReport, Reported>>,
+    /// An answer of `None` means that one of the jobs is locked. Nothing was saved, and each report must go alone.
+    of_queues: Arc<Batcher<Namespace, TimedReport, Option<Reported>>>,
+}
 
 fn refused(row: &Row, id: &JobId, claimant: &Claimant) -> Result<Error> {
     Ok(refusal(get(row, 0)?, id, claimant, get(row, 1)?, get(row, 2)?, get(row, 3)?))
@@ -78,15 +89,13 @@ impl PostgresStore {
         }
     }
 
-    /// Concurrent reports to one queue share a round trip.
     pub(super) async fn report_on(&self, report: Report, ran: Option<Period>) -> Result<Reported> {
         if let Err(error) = report.news.check() {
             return self.refuse(&report.namespace, error).await;
         }
-        let (db, clock, bytes) = (Arc::clone(&self.db), self.clock.clone(), text_of(&report).map_or(0, str::len));
-        let send =
-            move |reports| send_reports(Arc::clone(&db), clock.as_ref().map(|clock| clock.now().as_millis()), reports);
-        self.reports.submit(report.namespace.clone(), (report, ran), bytes, send).await
+        let reporter = Arc::clone(&self.reporter);
+        let save = move |reports| Arc::clone(&reporter).save_in_order(reports);
+        self.reporter.of_jobs.submit(report.id.clone(), Arc::new((report, ran)), 0, save).await
     }
 }
 
@@ -98,40 +107,63 @@ fn text_of(report: &Report) -> Option<&str> {
     }
 }
 
-async fn send_reports(db: Arc<Connections>, now: Option<i64>, reports: Vec<TimedReport>) -> Vec<Result<Reported>> {
-    let mut results = Vec::with_capacity(reports.len());
-    while let rest @ [_, ..] = &reports[results.len()..] {
-        let mut seen = std::collections::HashSet::new();
-        let distinct = &rest[..rest.iter().take_while(|(report, _)| seen.insert(&report.id)).count()];
-        results
-            .extend(send_distinct(&db, now, distinct).await.unwrap_or_else(|error| vec![Err(error); distinct.len()]));
+impl Reporter {
+    pub(super) fn new(db: Arc<Connections>, clock: Option<Arc<dyn Clock>>) -> Self {
+        Self { db, clock, of_jobs: Arc::default(), of_queues: Arc::default() }
     }
-    results
-}
 
-async fn send_distinct(db: &Connections, now: Option<i64>, reports: &[TimedReport]) -> Result<Vec<Result<Reported>>> {
-    let mut encoded = Composites::default();
-    for (report @ Report { id, claimant, news, .. }, ran) in reports {
-        encoded.push(params![
-            id.row().map(u64::cast_signed) => INT8,
-            id.as_str() => TEXT,
-            claimant.fence.map(u64::cast_signed) => INT8,
-            claimant.robot.as_ref().map(Label::as_str) => TEXT,
-            if let JobUpdate::Step { name, .. } = news { Some(name) } else { None } => TEXT,
-            text_of(report).map(|text| text.replace('\0', "\u{fffd}")) => TEXT,
-            ran.map(|(start, _)| start.as_millis()) => INT8,
-            ran.map(|(_, end)| end.as_millis()) => INT8,
-        ])?;
+    async fn save_in_order(self: Arc<Self>, reports: Vec<TimedReport>) -> Vec<Result<Reported>> {
+        let mut results = Vec::with_capacity(reports.len());
+        for report in reports {
+            results.push(self.save(report).await);
+        }
+        results
     }
-    let (queue, mut results) = (reports[0].0.namespace.to_string(), vec![Ok(Reported::default()); reports.len()]);
-    let params = params![queue => TEXT, encoded => UNKNOWN, now => INT8];
-    for row in db.all_as(Call::Result, None, statement!("report"), params).await? {
-        let index = usize::try_from(get::<i64>(&row, 4)? - 1).unwrap_or_default();
-        let (Report { id, claimant, .. }, _) = &reports[index];
-        results[index] = match get::<Option<&str>>(&row, 0)? {
-            Some(_) => Err(refused(&row, id, claimant)?),
-            None => Ok(Reported { cancel_requested: true }),
-        };
+
+    async fn save(self: &Arc<Self>, report: TimedReport) -> Result<Reported> {
+        let (reporter, queue, bytes) =
+            (Arc::clone(self), report.0.namespace.clone(), text_of(&report.0).map_or(0, str::len));
+        let send = move |reports| Arc::clone(&reporter).send_joined(reports);
+        match self.of_queues.submit(queue, Arc::clone(&report), bytes, send).await? {
+            Some(reported) => Ok(reported),
+            None => Box::pin(self.send(Call::Result, &[report])).await?.remove(0),
+        }
     }
-    Ok(results)
+
+    async fn send_joined(self: Arc<Self>, reports: Vec<TimedReport>) -> Vec<Result<Option<Reported>>> {
+        match self.send(Call::JoinedResult, &reports).await {
+            Ok(answers) => answers.into_iter().map(|answer| answer.map(Some)).collect(),
+            Err(error) if error.is_busy() => vec![Ok(None); reports.len()],
+            Err(error) => vec![Err(error); reports.len()],
+        }
+    }
+
+    /// The reports are for different jobs of one queue.
+    async fn send(&self, call: Call, reports: &[TimedReport]) -> Result<Vec<Result<Reported>>> {
+        let mut encoded = Composites::default();
+        for (report @ Report { id, claimant, news, .. }, ran) in reports.iter().map(Arc::as_ref) {
+            encoded.push(params![
+                id.row().map(u64::cast_signed) => INT8,
+                id.as_str() => TEXT,
+                claimant.fence.map(u64::cast_signed) => INT8,
+                claimant.robot.as_ref().map(Label::as_str) => TEXT,
+                if let JobUpdate::Step { name, .. } = news { Some(name) } else { None } => TEXT,
+                text_of(report).map(|text| text.replace('\0', "\u{fffd}")) => TEXT,
+                ran.map(|(start, _)| start.as_millis()) => INT8,
+                ran.map(|(_, end)| end.as_millis()) => INT8,
+            ])?;
+        }
+        let (queue, mut results) = (reports[0].0.namespace.to_string(), vec![Ok(Reported::default()); reports.len()]);
+        let now = self.clock.as_ref().map(|clock| clock.now().as_millis());
+        let params = params![queue => TEXT, encoded => UNKNOWN, now => INT8];
+        for row in self.db.all_as(call, None, statement!("report"), params).await? {
+            let index = usize::try_from(get::<i64>(&row, 4)? - 1).unwrap_or_default();
+            let (Report { id, claimant, .. }, _) = &*reports[index];
+            results[index] = match get::<Option<&str>>(&row, 0)? {
+                Some(_) => Err(refused(&row, id, claimant)?),
+                None => Ok(Reported { cancel_requested: true }),
+            };
+        }
+        Ok(results)
+    }
 }

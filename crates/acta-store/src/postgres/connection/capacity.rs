@@ -39,6 +39,8 @@ pub(crate) enum Call {
     SharedAdd,
     /// An add that this process has joined with other adds or a claim. Each can go alone at little cost, so it hardly waits.
     JoinedAdd,
+    /// Reports that this process has joined. It waits like `JoinedAdd`, and is allowed like `Result`.
+    JoinedResult,
     Other,
 }
 
@@ -50,7 +52,11 @@ impl Call {
     /// The value of the setting `acta.format`, by which the functions decide whether the caller is admitted. Any value
     /// also tells them that the transaction is the library's own.
     pub(crate) fn declared_format(self) -> String {
-        if matches!(self, Self::Heartbeat | Self::Result) { i32::MAX.to_string() } else { Format::CURRENT.to_string() }
+        if matches!(self, Self::Heartbeat | Self::Result | Self::JoinedResult) {
+            i32::MAX.to_string()
+        } else {
+            Format::CURRENT.to_string()
+        }
     }
 }
 
@@ -103,7 +109,7 @@ impl Capacity {
             Call::Exchange => Duration::from_secs(1),
             Call::Delivery => Duration::from_secs(2),
             Call::SharedAdd => BRIEF_WAIT,
-            Call::JoinedAdd => Duration::from_millis(25),
+            Call::JoinedAdd | Call::JoinedResult => Duration::from_millis(25),
             Call::Urgent | Call::Heartbeat | Call::Result | Call::Other => LOCK_WAIT,
         };
         let deadline = Instant::now() + limit;

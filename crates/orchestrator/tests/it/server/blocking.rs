@@ -69,6 +69,26 @@ fn jobs_keep_their_leases_and_are_settled_behind_an_open_claim() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
+fn the_step_of_a_locked_job_holds_up_no_other_step() {
+    let fixture = Fixture::on("postgres");
+    let server = Served::start(&fixture, &[]);
+    let [locked, free] = [server.add(), server.add()];
+    server.ok("POST Q/claim", r#"{"robot": "r", "count": 2}"#);
+    let step = r#"{"robot": "r", "fence": 1, "name": "s", "value": 1}"#;
+    let save = |id: &str| server.ok(&format!("POST /jobs/{id}/steps"), step);
+    std::thread::scope(|scope| {
+        let open = keep_open(&fixture, "SELECT job FROM acta.standing ORDER BY job LIMIT 1 FOR UPDATE");
+        let blocked = scope.spawn(|| save(&locked));
+        until_blocked(&fixture);
+        save(&free);
+        assert!(!blocked.is_finished());
+        drop(open);
+    });
+    assert_eq!(sql(&fixture.database_url().unwrap(), "SELECT count(*) FROM acta.steps").unwrap(), ["2"]);
+}
+
+#[test]
 #[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_bulk_action_that_stops_part_of_the_way_fails_and_can_be_repeated() {
     let fixture = Fixture::on("postgres");
