@@ -7,11 +7,13 @@ use acta_core::{Attachment, AttachmentId, Clock, Error, JobId, Namespace, Result
 use tokio_postgres::Row;
 
 use super::codec::{self, get};
+use super::connection::Param;
 use super::query::locate;
 use super::session::{Session, count_of, params, statement};
-use super::transaction::{existing, now, with_rules};
+use super::transaction::{existing, with_rules};
 
-struct PgFiles<'s>(&'s Session);
+/// With the row of one file, or its absence, if that was read ahead.
+struct PgFiles<'s>(&'s Session, Option<(&'s AttachmentId, Vec<Row>)>);
 
 impl PgFiles<'_> {
     fn decode(&self, row: &Row) -> Result<StoredFile> {
@@ -23,7 +25,11 @@ impl PgFiles<'_> {
 
 impl FileRows for PgFiles<'_> {
     fn file(&mut self, id: &AttachmentId) -> Result<Option<StoredFile>> {
-        self.0.first(statement!("find_file"), params![id.as_str() => TEXT])?.map(|row| self.decode(&row)).transpose()
+        let rows = match self.1.take().filter(|(read, _)| *read == id) {
+            Some((_, rows)) => rows,
+            None => self.0.all(statement!("find_file"), params![id.as_str() => TEXT])?,
+        };
+        rows.first().map(|row| self.decode(row)).transpose()
     }
 
     fn files_of(&mut self, (_, row): Owner<'_>) -> Result<Vec<StoredFile>> {
@@ -45,13 +51,11 @@ impl FileRows for PgFiles<'_> {
             file.expires_at.map(Timestamp::as_millis) => INT8,
             job.map(|(_, row)| row.cast_signed()) => INT8,
         ];
-        self.0.execute(statement!("save_file"), params).map(drop)
+        self.0.defer(statement!("save_file"), params)
     }
 
     fn save_chunk(&mut self, id: &AttachmentId, nth: u32, bytes: &[u8]) -> Result<()> {
-        self.0
-            .execute(statement!("save_chunk"), params![id.as_str() => TEXT, count_of(nth) => INT4, bytes => BYTEA])
-            .map(drop)
+        self.0.defer(statement!("save_chunk"), params![id.as_str() => TEXT, count_of(nth) => INT4, bytes => BYTEA])
     }
 
     fn stored_bytes(&mut self, id: &AttachmentId) -> Result<u64> {
@@ -60,24 +64,23 @@ impl FileRows for PgFiles<'_> {
 }
 
 pub(super) fn write(session: &Session, clock: Option<&dyn Clock>, write: &FileWrite) -> Result<Attachment> {
-    session.all(statement!("lock_files"), params![write.id.as_str() => TEXT])?;
+    let file: &[Param<'_>] = params![write.id.as_str() => TEXT];
+    session.defer(statement!("lock_files"), file)?;
     let lock = |id| {
         let (namespace, row) = locate(session, id)?;
-        session.all(statement!("lock_holder"), params![row => INT8])?;
+        session.defer(statement!("lock_holder"), params![row => INT8])?;
         let job = existing(&namespace, with_rules(session, clock, &namespace, |rules| rules.job(id))?)?;
         Ok::<_, Error>(Found { namespace, job })
     };
-    let context = FileContext {
-        job: write.step.job().map(lock).transpose()?,
-        place: session.place(),
-        openness: session.openness()?,
-        now: now(session, clock)?,
-    };
-    files::write_file(&mut PgFiles(session), write, &context)
+    let job = write.step.job().map(lock).transpose()?;
+    let [ledger, found] = session.together([(statement!("openness"), &[]), (statement!("find_file"), file)])?;
+    let (openness, now) = session.openness_in(&ledger)?;
+    let context = FileContext { job, place: session.place(), openness, now: clock.map_or(now, Clock::now) };
+    files::write_file(&mut PgFiles(session, Some((&write.id, found))), write, &context)
 }
 
 pub(super) fn of_job(session: &Session, id: &JobId) -> Result<Vec<Attachment>> {
-    PgFiles(session).files_of((id, locate(session, id)?.1.cast_unsigned())).map(files::in_order)
+    PgFiles(session, None).files_of((id, locate(session, id)?.1.cast_unsigned())).map(files::in_order)
 }
 
 pub(super) fn chunk(session: &Session, id: &JobId, file: &AttachmentId, nth: u32) -> Result<Vec<u8>> {

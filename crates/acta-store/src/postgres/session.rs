@@ -299,8 +299,17 @@ impl Session {
 
     /// Whether the ledger accepts writes.
     pub(super) fn openness(&self) -> Result<Openness> {
-        let row = self.one(statement!("openness"), &[])?;
-        serde_json::from_str(get(&row, 0)?).map_err(|error| self.unreadable("the ledger's write mode", error))
+        Ok(self.openness_in(&self.all(statement!("openness"), &[])?)?.0)
+    }
+
+    /// Decodes the result of the statement `openness`, which also has the database's current time.
+    pub(super) fn openness_in(&self, rows: &[Row]) -> Result<(Openness, Timestamp)> {
+        let row = rows.first().ok_or_else(|| self.unreadable("a query result", "has no row"))?;
+        let openness = serde_json::from_str(get(row, 0)?);
+        Ok((
+            openness.map_err(|error| self.unreadable("the ledger's write mode", error))?,
+            Timestamp::from_millis(get(row, 1)?),
+        ))
     }
 
     /// The database's current time.

@@ -50,7 +50,7 @@ LIMIT 1
 SELECT EXISTS (SELECT 1 FROM acta.namespaces) OR EXISTS (SELECT 1 FROM acta.names)
 
 -- name: openness
-SELECT openness FROM acta.ledger
+SELECT openness, acta._now(NULL) FROM acta.ledger
 
 -- name: raise_last_number
 SELECT setval('acta.numbers', greatest($1, 1), $1 > 0)
