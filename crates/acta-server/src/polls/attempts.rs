@@ -9,7 +9,6 @@ use acta_core::interface::{
 };
 use acta_core::{Job, Namespace, Result, Span};
 use acta_store::health::Recurring;
-use futures_util::future::select_all;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -103,17 +102,10 @@ impl<'a> Poll<'a> {
         fault.map_or(Ok(Err(empties)), |error| Err(error.into()))
     }
 
-    /// Waits until an add offers to carry one of the claims, and returns that claim's index.
-    pub(super) async fn next_ride(&self) -> (usize, Ride) {
-        let (ride, index, _) =
-            select_all(self.claims.iter().map(|(claims, claim)| Box::pin(claims.next_ride(claim)))).await;
-        (index, ride)
-    }
-
-    /// Claims in the commit of an add.
-    pub(super) async fn ride(&self, index: usize, ride: Ride) -> Result<ClaimOutcome, Problem> {
+    /// Claims from its only queue, in the commit of an add.
+    pub(super) async fn ride(&self, ride: Ride) -> Result<ClaimOutcome, Problem> {
         self.caller.check_current(self.app).await?;
-        let (queue, mut claim) = self.asked[index].clone();
+        let (queue, mut claim) = self.asked[0].clone();
         claim.ride = Some(Arc::new(ride));
         Ok(exchange(self.app, &queue, Vec::new(), &claim, false).await??.1)
     }

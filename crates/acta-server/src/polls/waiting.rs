@@ -112,7 +112,8 @@ pub(super) async fn wait_for_jobs(poll: &Poll<'_>, terms: Terms) -> Result<Attem
         inherited = Look::left_by_claim(poll);
     }
     inherited.take_if(|_| app.polls.may_be_repeat(first));
-    let mut takes_rides = true;
+    // A poll on several queues must first look at the others, for their receipts and their order.
+    let mut takes_rides = poll.asked.len() == 1;
     let claimed = loop {
         let (is_own, mut apart_for) = (inherited.is_none(), Duration::MAX);
         let look = if let Some(look) = inherited.take() {
@@ -142,8 +143,8 @@ pub(super) async fn wait_for_jobs(poll: &Poll<'_>, terms: Terms) -> Result<Attem
             _ = &mut over => return if is_own { Ok(Err(look.empties)) } else { end_in_line(poll, &waiters, terms).await },
             (changed, ..) = changed => drop(changed?),
             () = sleep_until(look.again_at) => {}
-            (index, ride) = poll.next_ride(), if takes_rides && front.is_some() => match poll.ride(index, ride).await? {
-                outcome @ ClaimOutcome::Claimed(_) => break (index, outcome),
+            ride = poll.claims[0].0.next_ride(first), if takes_rides && front.is_some() => match poll.ride(ride).await? {
+                outcome @ ClaimOutcome::Claimed(_) => break (0, outcome),
                 // A limit or a lane may hold back the next jobs too, and each futile claim would slow an add.
                 _ => takes_rides = false,
             },

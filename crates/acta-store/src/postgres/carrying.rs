@@ -14,13 +14,13 @@ use super::notify::Notifier;
 use super::session::statement;
 
 impl PostgresStore {
-    /// Returns the add undone after a lock or a refusal, which may concern only the claim.
+    /// Returns the add undone after an error, which may concern only the claim.
     pub(super) async fn add_and_claim(&self, add: Add, carried: Arc<CarriedClaim>) -> Result<Result<Vec<Row>, Add>> {
         let (notifier, now) = (Arc::clone(&self.notifier), self.given_now());
         // The worker needs the answer even if the add's caller stops waiting.
         let task = tokio::spawn(async move {
             match send(&notifier, &add, carried, now).await {
-                Err(error) if error.is_busy() || !error.is_unavailable() => Ok(Err(add)),
+                Err(error) if !error.is_outcome_unknown() => Ok(Err(add)),
                 rows => rows.map(Ok),
             }
         });
@@ -39,8 +39,8 @@ async fn send(notifier: &Arc<Notifier>, add: &Add, carried: Arc<CarriedClaim>, n
     let outcome = call.result(&rows).ok().map(|answer| &carried.answer.get_or_init(|| answer).outcome);
     let claimed = if let Some(ClaimOutcome::Claimed(jobs)) = outcome { &jobs[..] } else { &[] };
     let is_taken = |added: &Delivered| match added {
-        Delivered::Now { id, .. } => claimed.iter().any(|job| job.identity.id == *id),
-        Delivered::Before(_) | Delivered::Closed => true,
+        Delivered::Now { id, .. } | Delivered::Before(id) => claimed.iter().any(|job| job.identity.id == *id),
+        Delivered::Closed => true,
     };
     let are_all_taken = delivered(&rows).is_ok_and(|added| added.iter().all(is_taken));
     drop(carried);

@@ -193,16 +193,16 @@ fn count_claimed(durations: &Durations, namespace: &Namespace, answer: &ClaimAns
     }
 }
 
-/// Returns a function that counts the jobs of the claim which an add has carried.
-fn carried_count<'d>(durations: &'d Durations, batch: &JobBatch) -> impl FnOnce() + use<'d> {
+/// Runs an add, and counts the jobs of the claim that it has carried.
+async fn carrying<F: Future>(durations: &Durations, batch: JobBatch, add: impl FnOnce(JobBatch) -> F) -> F::Output {
     let carried = batch.carried.as_ref().map(|carried| (batch.namespace.clone(), Arc::clone(&carried.answer)));
-    move || {
-        if let Some((queue, answer)) = carried
-            && let Some(answer) = answer.get()
-        {
-            count_claimed(durations, &queue, answer);
-        }
+    let added = add(batch).await;
+    if let Some((queue, answer)) = carried
+        && let Some(answer) = answer.get()
+    {
+        count_claimed(durations, &queue, answer);
     }
+    added
 }
 
 async fn settled(
@@ -254,15 +254,13 @@ fn queue_in(argument: &dyn Any) -> Option<&Namespace> {
 
 /// Generates the body of each method. Methods that add, claim or settle jobs also count those jobs.
 macro_rules! observe {
-    ($this:ident.add($batch:ident)) => {{
-        let count = carried_count(&$this.durations, &$batch);
-        added(&$batch.namespace.clone(), $this.store.add($batch)).await.inspect(|_| count())
-    }};
+    ($this:ident.add($batch:ident)) => {
+        added(&$batch.namespace.clone(), carrying(&$this.durations, $batch, |batch| $this.store.add(batch))).await
+    };
     ($this:ident.add_once($queue:ident, $jobs:ident)) => { delivered(&$queue.clone(), $this.store.add_once($queue, $jobs)).await };
-    ($this:ident.add_request($batch:ident, $key:ident)) => {{
-        let count = carried_count(&$this.durations, &$batch);
-        delivered(&$batch.namespace.clone(), $this.store.add_request($batch, $key)).await.inspect(|_| count())
-    }};
+    ($this:ident.add_request($batch:ident, $key:ident)) => {
+        delivered(&$batch.namespace.clone(), carrying(&$this.durations, $batch, |batch| $this.store.add_request(batch, $key))).await
+    };
     ($this:ident.settle($wave:ident)) => { settled(outcomes(&$this.durations, &$wave), $this.store.settle($wave)).await };
     ($this:ident.exchange($wave:ident, $claim:ident, $options:ident)) => {{
         let ended = $wave.as_ref().map_or_else(|| ($claim.namespace.clone(), Vec::new()), |wave| outcomes(&$this.durations, wave));

@@ -52,6 +52,11 @@ impl Waiting {
     }
 }
 
+/// Later adds may overtake one that carries a claim, which would matter in a lane.
+fn may_carry(batch: &JobBatch) -> bool {
+    batch.jobs.len() <= MAX_JOBS && batch.only_if.is_none() && batch.jobs.iter().all(|job| job.lane.is_none())
+}
+
 /// The claims that wait for an add to each queue, oldest first.
 #[derive(Default)]
 pub(crate) struct WaitingClaims(Mutex<HashMap<Namespace, Vec<Waiting>>>);
@@ -64,8 +69,7 @@ impl WaitingClaims {
             !waiting.offer.is_closed() && batch.jobs.iter().filter(may_be_ready).any(|job| waiting.wants(job))
         };
         let mut queues = lock(&self.0);
-        let waiting =
-            queues.get_mut(&batch.namespace).filter(|_| batch.jobs.len() <= MAX_JOBS && batch.only_if.is_none())?;
+        let waiting = queues.get_mut(&batch.namespace).filter(|_| may_carry(batch))?;
         Some(waiting.remove(waiting.iter().position(is_served)?))
     }
 
