@@ -1,5 +1,6 @@
 //! How long finished jobs and their keys are kept.
 
+use core::fmt::NumBuffer;
 use std::time::Duration;
 
 use crate::model::{QueueConfig, RETENTION, Span, TOMBSTONE};
@@ -38,7 +39,7 @@ impl QueueConfig {
 
 /// The delivery key of one job of an idempotent request. `digest` is a SHA-256 in hexadecimal.
 pub fn request_key(digest: &str, index: usize) -> Label {
-    Label::trusted(format!("{REQUEST_PREFIX}{}:{index}", &digest[..REQUEST_DIGITS]))
+    Label::trusted([REQUEST_PREFIX, &digest[..REQUEST_DIGITS], ":", index.format_into(&mut NumBuffer::new())].concat())
 }
 
 /// Whether `key` came from [`request_key`]. Such a key expires by itself, so it is never a job's deduplication key.

@@ -171,7 +171,7 @@ impl PrivateServer {
     /// Whether opening would create an empty ledger in the place of the one that the client has used.
     async fn is_gone(&self, expected: Option<&str>) -> bool {
         let (None, Ok(setup), Some(_)) = (self.open.get(), &self.setup, expected) else { return false };
-        timeout(OPEN_WAIT, setup.address.exists()).await == Ok(Ok(false))
+        Box::pin(timeout(OPEN_WAIT, setup.address.exists())).await == Ok(Ok(false))
     }
 
     async fn opened(self: &Arc<Self>) -> Result<&Open, Problem> {
@@ -229,13 +229,16 @@ async fn answer(server: Arc<PrivateServer>, request: Request) -> Result<Response
     let open = server.opened().await?;
     open.ledger.check().inspect_err(|_| server.is_stale.cancel())?;
     if request.uri().path() == "/private/outbox" {
-        let ledger = identity::expected(request.headers()).map(String::from);
-        let Body(file) = Body::<OutboxFile>::from_request(request, &open.app).await?;
-        // It outlives a caller that hangs up, whose own transaction may be locking the ledger.
-        let open = open.clone();
-        let announced = tokio::spawn(async move { open.announce(NotedOutbox { file, ledger }).await });
-        let id = announced.await.map_err(Problem::internal)??;
-        return Ok((StatusCode::NO_CONTENT, id.map(|id| [(identity::HEADER, id)]), ()).into_response());
+        return Box::pin(announce(open.clone(), request)).await;
     }
     Ok(open.api.clone().call(request).await.into_response())
+}
+
+async fn announce(open: Open, request: Request) -> Result<Response, Problem> {
+    let ledger = identity::expected(request.headers()).map(String::from);
+    let Body(file) = Body::<OutboxFile>::from_request(request, &open.app).await?;
+    // It outlives a caller that hangs up, whose own transaction may be locking the ledger.
+    let announced = tokio::spawn(async move { open.announce(NotedOutbox { file, ledger }).await });
+    let id = announced.await.map_err(Problem::internal)??;
+    Ok((StatusCode::NO_CONTENT, id.map(|id| [(identity::HEADER, id)]), ()).into_response())
 }
