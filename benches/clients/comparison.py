@@ -38,8 +38,8 @@ def compare(rate: Callable[[str, V], float], languages: Iterable[str], variants:
 
 
 def compare_with_peer(rows: Mapping[str, tuple[Callable[[], float], Callable[[], float]]], rounds: int) -> None:
-    """Run each row's peer and Acta in turns, and print their median rates and the ratios of the rounds."""
-    print("| Row | Peer, jobs/s | Acta, jobs/s | Ratio | Range |\n| --- | ---: | ---: | ---: | ---: |")
+    """Run each row's peer and Acta in turns, and print their median figures and the ratios of the rounds."""
+    print("| Row | Peer | Acta | Ratio | Range |\n| --- | ---: | ---: | ---: | ---: |")
     for title, (peer, own) in rows.items():
         pairs = [(peer(), own()) for _ in range(rounds)]
         peer_rate, own_rate = map(statistics.median, zip(*pairs, strict=True))

@@ -1,8 +1,9 @@
-// One row of on_redis.py for BullMQ or the TypeScript client. It prints the seconds that the jobs took:
-// `node on_redis.mjs bullmq|PACKAGE URL enqueue|drain JOBS CONCURRENCY`.
+// One row of on_redis.py for BullMQ or the TypeScript client. It prints the jobs per second, or the median
+// microseconds to a job's start: `node on_redis.mjs bullmq|PACKAGE URL enqueue|drain|start JOBS CONCURRENCY`.
 
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
+import { setTimeout } from "node:timers/promises";
 
 const [system, url, action] = process.argv.slice(2);
 const [jobs, concurrency] = process.argv.slice(5).map(Number);
@@ -21,6 +22,7 @@ function bullmq() {
       await new Promise((resolve, reject) => worker.on("error", reject).on("completed", () => --count || resolve()));
       await worker.close();
     },
+    work: (handler) => new Worker("bench", handler, { connection, concurrency }),
     count: () => (action === "drain" ? queue.getCompletedCount() : queue.getWaitingCount()),
   };
 }
@@ -36,12 +38,13 @@ function acta() {
         .worker(queue, { concurrency })
         .handle("noop", async () => {})
         .run({ untilIdle: true }),
+    work: (handler) => client.worker(queue, { concurrency }).handle("noop", handler).run(),
     count: async () =>
       (await Array.fromAsync(queue.find({ status: action === "drain" ? "succeeded" : "ready" }))).length,
   };
 }
 
-const { add, fill, drain, count } = system === "bullmq" ? bullmq() : acta();
+const { add, fill, drain, work, count } = system === "bullmq" ? bullmq() : acta();
 
 async function enqueue(left) {
   const caller = async () => {
@@ -58,8 +61,28 @@ async function seconds(size) {
 }
 
 const warmUp = Math.ceil(jobs / 5);
-await seconds(warmUp);
-const measured = await seconds(jobs);
-assert.equal(await count(), warmUp + jobs);
-console.log(measured);
+
+async function rate() {
+  await seconds(warmUp);
+  const measured = await seconds(jobs);
+  assert.equal(await count(), warmUp + jobs);
+  return jobs / measured;
+}
+
+async function timeToStart() {
+  const waits = [];
+  let started;
+  work(async () => started.resolve(performance.now()));
+  for (const n of numbers(warmUp + jobs)) {
+    // The pause varies, so that it cannot fall in step with a poll.
+    await setTimeout(10 + (n % 17));
+    started = Promise.withResolvers();
+    const sent = performance.now();
+    await add(n);
+    waits.push((await started.promise) - sent);
+  }
+  return waits.slice(warmUp).sort((a, b) => a - b)[Math.floor(jobs / 2)] * 1000;
+}
+
+console.log(await (action === "start" ? timeToStart() : rate()));
 process.exit(0);

@@ -1,5 +1,7 @@
 """Enqueue and drain rates of the clients on SQLite, beside BullMQ and Celery on Redis, for empty jobs.
 
+For TypeScript, `start` is the median time from an enqueue to the handler of an idle worker in the same process.
+
 Each run gets a new server. Redis syncs every write (`appendfsync always`), and all systems keep their finished jobs.
 Celery has a process for each core, and its drain is timed from its first result to its last.
 """
@@ -30,6 +32,7 @@ HERE = Path(__file__).resolve().parent
 TYPESCRIPT_CLIENT = HERE.parents[1] / "clients/typescript"
 # Each action with its number of callers. One caller adds a quarter of the jobs.
 ACTIONS = {"enqueue-16": 16, "enqueue-1": 1, "drain": None}
+STARTS = 300
 
 
 @contextmanager
@@ -74,20 +77,20 @@ def acta_url(args: argparse.Namespace) -> Iterator[str]:
             yield server.url
 
 
-def node_rate(args: argparse.Namespace, system: str, url: str, jobs: int, callers: int | None) -> float:
-    script = Path(args.peers, "on_redis.mjs")
-    arguments = [system, url, "enqueue" if callers else "drain", str(jobs), str(callers or args.concurrency)]
-    return jobs / float(subprocess.run(["node", script, *arguments], check=True, stdout=subprocess.PIPE).stdout)
+def node_figure(args: argparse.Namespace, system: str, url: str, action: str, jobs: int, callers: int | None) -> float:
+    arguments = [system, url, action, str(jobs), str(callers or args.concurrency)]
+    return float(subprocess.check_output(["node", Path(args.peers, "on_redis.mjs"), *arguments]))
 
 
-def bullmq_rate(args: argparse.Namespace, jobs: int, callers: int | None) -> float:
+def bullmq_figure(args: argparse.Namespace, jobs: int, callers: int | None, action: str = "") -> float:
     with redis_server(args.redis_server) as url:
-        return node_rate(args, "bullmq", url, jobs, callers)
+        return node_figure(args, "bullmq", url, action or ("enqueue" if callers else "drain"), jobs, callers)
 
 
-def typescript_rate(args: argparse.Namespace, jobs: int, callers: int | None) -> float:
+def typescript_figure(args: argparse.Namespace, jobs: int, callers: int | None, action: str = "") -> float:
     with acta_url(args) as url:
-        return node_rate(args, str(TYPESCRIPT_CLIENT), url, jobs, callers)
+        package = str(TYPESCRIPT_CLIENT)
+        return node_figure(args, package, url, action or ("enqueue" if callers else "drain"), jobs, callers)
 
 
 def enqueue_rate(add: Callable[[int], object], count: Callable[[], int], jobs: int, callers: int) -> float:
@@ -138,12 +141,12 @@ def python_rate(args: argparse.Namespace, jobs: int, callers: int | None) -> flo
 
 
 def main() -> None:
-    pairs = {"typescript": ("BullMQ", bullmq_rate, typescript_rate), "python": ("Celery", celery_rate, python_rate)}
+    pairs = {"typescript": ("BullMQ", bullmq_figure, typescript_figure), "python": ("Celery", celery_rate, python_rate)}
     parser = command_line(__doc__, concurrency=24)
     parser.add_argument("--peers", required=True, help="the folder with the Node.js packages")
     parser.add_argument("--redis-server", default="redis-server", help="the binary")
     parser.add_argument("--clients", nargs="+", choices=list(pairs), default=list(pairs))
-    parser.add_argument("--rows", nargs="+", choices=list(ACTIONS), default=list(ACTIONS))
+    parser.add_argument("--rows", nargs="+", choices=[*ACTIONS, "start"], default=[*ACTIONS, "start"])
     parser.add_argument("--private", action="store_true", help="give the clients a database URL")
     args = parser.parse_args()
     os.environ["ACTA_ORCHESTRATOR"] = args.orchestrator
@@ -151,11 +154,14 @@ def main() -> None:
     rows = {}
     for client in args.clients:
         peer, *rates = pairs[client]
-        for action in args.rows:
+        for action in (row for row in args.rows if row in ACTIONS):
             callers = ACTIONS[action]
             jobs = args.jobs // 4 if callers == 1 else args.jobs
             of_peer, own = (partial(rate, args, jobs, callers) for rate in rates)
-            rows[f"{client} and {peer}, {action}"] = (of_peer, own)
+            rows[f"{client} and {peer}, {action}, jobs/s"] = (of_peer, own)
+        if client == "typescript" and "start" in args.rows:
+            of_peer, own = (partial(figure, args, STARTS, None, "start") for figure in rates)
+            rows[f"{client} and {peer}, time to start, µs"] = (of_peer, own)
     print(f"jobs: {args.jobs}, handlers: {args.concurrency}, rounds: {args.rounds}\n")
     compare_with_peer(rows, args.rounds)
 
