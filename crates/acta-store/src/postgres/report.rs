@@ -125,7 +125,7 @@ impl Reporter {
             (Arc::clone(self), report.0.namespace.clone(), text_of(&report.0).map_or(0, str::len));
         let send = move |reports| Arc::clone(&reporter).send_joined(reports);
         match self.of_queues.submit(queue, Arc::clone(&report), bytes, send).await? {
-            Some(reported) => Ok(reported),
+            Some(answer) => Ok(answer),
             None => Box::pin(self.send(Call::Result, &[report])).await?.remove(0),
         }
     }

@@ -1,8 +1,7 @@
 //! An add that carries the claim of a waiting poll.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::thread::{Scope, ScopedJoinHandle, scope, sleep};
-use std::time::Duration;
+use std::thread::{Scope, ScopedJoinHandle, scope};
 
 use serde_json::{Value, json};
 
@@ -23,11 +22,13 @@ fn count(server: &Served, metric: &str) -> u64 {
     line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
 }
 
-/// Starts a poll for jobs named `a`, and gives it time to wait.
+/// Starts a poll for jobs named `a`, and returns once it has looked at the queue.
 fn poll<'s>(scope: &'s Scope<'s, '_>, server: &'s Served, key: &str, wait: &str) -> ScopedJoinHandle<'s, Value> {
     let (key, body) = (key.to_owned(), json!({ "robot": "r", "names": ["a"], "wait": wait }).to_string());
+    let looks = || ["claim", "outlooks"].map(|verb| count(server, &format!(r#"acta_calls_total{{verb="{verb}"}}"#)));
+    let before = looks();
     let poll = scope.spawn(move || server.send("POST Q/claim", &[("idempotency-key", &key)], &body).json);
-    sleep(Duration::from_millis(200));
+    until("the poll has looked", || looks() != before);
     poll
 }
 
