@@ -154,14 +154,14 @@ def test_a_job_reads_as_much_late_under_an_old_snapshot_as_early(stack, maintain
 
 @pytest.mark.parametrize("concurrency", [1, 4])
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_a_job_at_a_low_rate_takes_three_trips_and_at_most_one_empty_search(stack, ledger, language, concurrency):
-    """The claim within a settle is a search too."""
+def test_a_job_at_a_low_rate_takes_two_trips_and_at_most_one_empty_search(stack, ledger, language, concurrency):
+    """The add carries the claim. The claim within a settle is a search too."""
     application = ledger.application(stack, language)
     application.start_workers([QUEUE], concurrency=concurrency)
     rounds = [ledger.count(lambda: application.run_job(QUEUE)) for _ in range(2 * WARM_UP_CALLS)]
     trips = list(typical(rounds[WARM_UP_CALLS:]).elements())
     functions = [re.search(r"acta\.(\w+)\(", trip[0])[1] for trip in trips]
-    assert sorted(functions) == ["_add_keyed", "_claim", "_settle_wave"]
+    assert sorted(functions) == ["_add", "_settle_wave"]
     assert 1 <= sum(bool(re.search(SEARCH, statement)) for trip in trips for statement in trip) <= 2
 
 
@@ -182,7 +182,7 @@ def test_a_step_or_a_log_line_takes_one_trip_of_one_statement(stack, ledger, lan
     application.start_workers([QUEUE])
     rounds = [ledger.count(lambda: application.run_job(QUEUE, steps=5, lines=4)) for _ in range(WARM_UP_CALLS)]
     trips = typical(rounds[WARM_UP_CALLS // 2 :])
-    assert trips.total() == 3 + 5 + 4
+    assert trips.total() == 2 + 5 + 4
     assert [(len(trip), count) for trip, count in trips.items() if "_append_log(" in trip[0]] == [(1, 4)]
 
 
