@@ -2,7 +2,7 @@
 
 use acta_core::interface::{Action, Contact, Hold, LaneFilter, LinkQuery, Outcome, Relation, wait_for_children};
 use acta_core::model::JobSpec;
-use acta_core::{JobId, State, Store, StoreExt as _};
+use acta_core::{Clock as _, JobId, State, Store, StoreExt as _};
 
 use super::generators::{JobShape, PATHS, Pick};
 use super::{jobs_of, new_job, now, picked};
@@ -99,6 +99,8 @@ pub(super) async fn finish(fixture: &Fixture) -> String {
                 signal => signal.map(|name| Action::Signal { name, payload: acta_core::Json::null() }),
             };
             is_empty &= job.state.is_final();
+            // After an outage, each round takes only a second from a silent worker's time to report.
+            has_moved |= job.state.is_held() && job.lease_expires_at > Some(fixture.clock.now());
             if let Some(action) = action {
                 has_moved |= fixture.act(&found.namespace.to_string(), &found.job.identity.id, action).await.is_ok();
             }
