@@ -3,6 +3,7 @@ import sqlite3
 import threading
 from contextlib import closing
 from contextvars import ContextVar
+from functools import wraps
 
 import pytest
 
@@ -196,6 +197,35 @@ def test_bad_middleware_is_refused(proxy, given, message):
     with pytest.raises((TypeError, ValueError), match=message):
         acta.Client(proxy.url, middleware=given).queue("q").enqueue()
     assert proxy.operations == []
+
+
+def test_a_blocking_enqueue_raises_the_stop_iteration_of_a_hook(proxy):
+    queue = acta.Client(proxy.url, middleware=[middleware(enqueue=lambda self, queue, items: next(iter(())))]).queue(
+        "q"
+    )
+    with pytest.raises(StopIteration):
+        queue.enqueue()
+    with closing(sqlite3.connect(":memory:")) as connection, pytest.raises(StopIteration):
+        queue.enqueue_in(connection)
+
+
+async def sleeping(self, queue, items):
+    await asyncio.sleep(0)
+
+
+async def sleeping_around(self, queue, items):
+    await asyncio.sleep(0)
+    yield
+
+
+@pytest.mark.parametrize("hook", [sleeping, sleeping_around])
+def test_a_decorated_async_hook_is_refused_like_an_undecorated_one(proxy, hook):
+    decorated = wraps(hook)(lambda *arguments: hook(*arguments))
+    with pytest.raises(TypeError, match="cannot be async") as at_start:
+        acta.Client(proxy.url, middleware=[middleware(enqueue=hook)])
+    with pytest.raises(TypeError) as at_call:
+        acta.Client(proxy.url, middleware=[middleware(enqueue=decorated)]).queue("q").enqueue()
+    assert (f"middleware[0]: {at_call.value}", proxy.operations) == (str(at_start.value), [])
 
 
 def test_a_worker_refuses_middleware_that_cannot_serve_it(plain):

@@ -3,6 +3,7 @@
 `contextlib` would not do: it assigns to an exception's traceback, which a frozen dataclass refuses.
 """
 
+import inspect
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from types import AsyncGeneratorType, GeneratorType
@@ -13,6 +14,8 @@ from .._runtime.logger import logger
 from .._runtime.stages import complete
 
 Hook = Callable[..., Any]
+
+ASYNC_ENQUEUE = "cannot be async; write `def enqueue(self, queue, items)`, which serves both clients"
 
 
 class Subject(Protocol):
@@ -38,8 +41,8 @@ class Around:
         complete(self._leave())
         self._raise()
 
-    async def run_async(self, work: Callable[[], Awaitable[None]]) -> None:
-        await self._enter(can_await=True)
+    async def run_async(self, work: Callable[[], Awaitable[None]], can_await: bool = True) -> None:
+        await self._enter(can_await)
         if self._error is None:
             try:
                 await work()
@@ -74,12 +77,10 @@ class Around:
                     continue
                 if isinstance(steps, GeneratorType):
                     has_ended = next(steps, steps) is steps
-                elif not isinstance(steps, AsyncGeneratorType):
-                    raise TypeError(f"{name_of(hook)} returned a {type(steps).__name__}; change the items in place")
-                elif can_await:
+                elif can_await and isinstance(steps, AsyncGeneratorType):
                     has_ended = await anext(steps, steps) is steps
                 else:
-                    raise TypeError(f"{name_of(hook)} is async, so it needs an async handler; define it with `def`")
+                    raise _unusable(hook, steps)
                 if has_ended:
                     raise ActaError(f"{name_of(hook)} ended before its `yield`; yield to go on, or raise to refuse")
                 self._entered.append(steps)
@@ -124,6 +125,17 @@ class Around:
 
 def name_of(hook: object) -> str:
     return getattr(hook, "__qualname__", None) or repr(hook)
+
+
+def _unusable(hook: Hook, result: object) -> TypeError:
+    if inspect.isasyncgenfunction(hook):
+        return TypeError(f"{name_of(hook)} is async, so it needs an async handler; define it with `def`")
+    # Only an enqueue hook can be a plain function, which may be a decorator's around an async one.
+    if inspect.iscoroutine(result):
+        result.close()
+    if inspect.isawaitable(result) or inspect.isasyncgen(result):
+        return TypeError(f"{name_of(hook)} {ASYNC_ENQUEUE}")
+    return TypeError(f"{name_of(hook)} returned a {type(result).__name__}; change the items in place")
 
 
 def _second_yield(steps: object) -> ActaError:

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 from .._encryption.cipher import KEYS_VARIABLE, READABLE_VARIABLE, Cipher
 from .._items.new_items import as_typed, copy_items, take_acceptance
 from .._items.options import NewItem
-from .around import Around, Hook, name_of
+from .around import ASYNC_ENQUEUE, Around, Hook, name_of
 
 T = TypeVar("T")
 
@@ -162,8 +162,10 @@ class Chain:
                     "bypass it; add `def handle_batch(self, items)`, with only a `yield` if it has nothing to do"
                 )
 
-    async def enqueue(self, queue: str, given: Iterable[NewItem], send: Callable[[list[NewItem]], Awaitable[T]]) -> T:
-        """It suspends only if `send` does. The caller gets one real result for each item, whatever the hooks do."""
+    async def enqueue(
+        self, queue: str, given: Iterable[NewItem], send: Callable[[list[NewItem]], Awaitable[T]], *, is_async: bool
+    ) -> T:
+        """Without `is_async`, it never suspends. The caller gets each item's real result, whatever the hooks do."""
         items = copy_items(given, inherited_metadata.get()())
         # Decided before the hooks, because a worker's hook undoes what they do to a payload, such as compressing it.
         accepted = [take_acceptance(item) for item in items]
@@ -179,7 +181,7 @@ class Chain:
             seen.output = await send([as_typed(item) if is_accepted else item for item, is_accepted in pairs])
             results.append(seen.output)
 
-        await (Around(self._enqueue, seen, queue, items).run_async(work) if self._enqueue else work())
+        await (Around(self._enqueue, seen, queue, items).run_async(work, is_async) if self._enqueue else work())
         if not results:
             raise ValueError("an enqueue hook has hidden an error by returning a value; raise the error again")
         return results[0]
@@ -198,7 +200,7 @@ def _check(place: str, member: object) -> None:
         form = f"`def {name}(self, {', '.join(_PARAMETERS[name])})`"
         if name == "enqueue":
             if inspect.iscoroutinefunction(hook) or inspect.isasyncgenfunction(hook):
-                raise TypeError(f"{place}: {name_of(hook)} cannot be async; write {form}, which serves both clients")
+                raise TypeError(f"{place}: {name_of(hook)} {ASYNC_ENQUEUE}")
         elif not (inspect.isgeneratorfunction(hook) or inspect.isasyncgenfunction(hook)):
             raise TypeError(f"{place}: {name_of(hook)} must be an undecorated {form} with a `yield` to run the handler")
         try:

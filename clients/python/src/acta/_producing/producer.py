@@ -58,7 +58,7 @@ class BaseQueue:
                 add = operations.add(self._path, batch, idempotency_key, caller.started if caller else None)
                 return await http.run_async(add, is_async=is_async)
 
-        return await self._middleware.enqueue(self.name, items, send)
+        return await self._middleware.enqueue(self.name, items, send, is_async=is_async)
 
     async def _stage(self, connection: Any, items: Iterable[NewItem], *, is_async: bool) -> list[Staged]:
         async def send(items: list[NewItem]) -> list[Staged]:
@@ -73,7 +73,7 @@ class BaseQueue:
                 await on_file_thread(announcement.wait) if is_async else announcement.wait()
             return written.items
 
-        return await self._middleware.enqueue(self.name, items, send)
+        return await self._middleware.enqueue(self.name, items, send, is_async=is_async)
 
     def _staging_for(self, connection: Any) -> Staging:
         """The test kit replaces it."""

@@ -13,4 +13,9 @@ def complete(stage: Coroutine[Any, Any, T]) -> T:
     except StopIteration as end:
         result: T = end.value
         return result
+    except RuntimeError as error:
+        # A coroutine cannot pass on a StopIteration, such as that of a hook's `next`. A blocking call can.
+        if error.args == ("coroutine raised StopIteration",) and error.__cause__:
+            raise error.__cause__ from None
+        raise
     raise AssertionError("a blocking call has suspended")

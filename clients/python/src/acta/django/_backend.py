@@ -64,7 +64,8 @@ class Backend(BaseTaskBackend):
             target.enqueue_many_in(connection, items)
             _after_commit([connection], partial(self._announce, result))
         else:
-            complete(target._middleware.enqueue(target.name, items, partial(self._send_after_commit, target, result)))
+            send = partial(self._send_after_commit, target, result)
+            complete(target._middleware.enqueue(target.name, items, send, is_async=False))
         return result
 
     def get_result(self, result_id: str) -> Result:

@@ -137,7 +137,8 @@ class _Spawn:
                 self._send(queue)
             return spawn_parts.join(self._saved, _layout(part for part in self._parts if part.queue == queue))
 
-        await self._attempt.holder.middleware.enqueue(queue, [self._children[index] for index in indexes], send)
+        given = [self._children[index] for index in indexes]
+        await self._attempt.holder.middleware.enqueue(queue, given, send, is_async=False)
 
     def _send(self, last_queue: str) -> None:
         batch = encode_items(self._children)
