@@ -351,12 +351,12 @@ def test_only_the_projects_python_files_cause_a_reload(tmp_path):
     for name in [*others, "env/pyvenv.cfg", "shop/tasks.py"]:
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).touch()
-    files = PythonFiles(root).from_now()
+    have_changed = PythonFiles(root).from_now()
     for name in others:
         (root / name).write_text("changed")
-    assert not any(files.have_changed() for _ in range(3))
+    assert not any(have_changed() for _ in range(3))
     (root / "shop/tasks.py").write_text("changed")
-    eventually(files.have_changed)
+    eventually(have_changed)
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ from .._worker.shutdown import Shutdown
 from .._worker.signals import SignalWatch
 from .._worker.worker import Worker
 from .python_files import PythonFiles
-from .supervisor import FAILED, MISCONFIGURED, Sources, supervise, supervise_with_reloads
+from .supervisor import FAILED, MISCONFIGURED, Watch, supervise, supervise_with_reloads
 
 _TICK = 0.05
 _EXIT_TIME = 0.4
@@ -38,45 +38,33 @@ Load = Callable[[], list[Worker]]
 def main() -> int:
     parser = _parser()
     arguments = parser.parse_args(namespace=argparse.Namespace(owns_process=True))
+    load = partial(_load_all, arguments.workers, stops_at_once=arguments.reload)
     if not arguments.reload:
-        return run_workers(partial(_load_all, arguments.workers), arguments)
+        return run_workers(load, arguments)
     if arguments.until_idle:
         parser.error(RELOAD_UNTIL_IDLE)
     try:
-        files = PythonFiles(Path.cwd())
-        return run_with_reloads(partial(_load_without_grace, arguments.workers), arguments, files.from_now)
+        return run_workers(load, arguments, PythonFiles(Path.cwd()).from_now)
     except ActaError as error:
         print(f"acta-worker: error: {error}", file=sys.stderr)
         return MISCONFIGURED
 
 
-def run_workers(load: Load, arguments: argparse.Namespace) -> int:
-    """Run the workers, and return the exit status.
+def run_workers(load: Load, arguments: argparse.Namespace, watch: Watch | None = None) -> int:
+    """Run the workers, and return the exit status. They start again whenever `watch` sees a change.
 
     `arguments` has the values of `add_options`, and `owns_process`, which says whether the process exits afterwards.
     """
     try:
-        if arguments.processes == 1:
+        if arguments.processes == 1 and not watch:
             return work(load, arguments, lambda: False, MISCONFIGURED)
         configure_logging(arguments.log_level)
+        if watch:
+            return supervise_with_reloads(partial(work, load, arguments), arguments.processes, watch)
         return supervise(partial(work, load, arguments), arguments.processes, arguments.until_idle)
-    except KeyboardInterrupt:
-        return _interrupted()
-
-
-def run_with_reloads(load: Load, arguments: argparse.Namespace, watch: Callable[[], Sources]) -> int:
-    """Like `run_workers`, and start the workers again whenever the sources that `watch` returns have changed."""
-    configure_logging(arguments.log_level)
-    try:
-        return supervise_with_reloads(partial(work, load, arguments), arguments.processes, watch)
-    except KeyboardInterrupt:
-        return _interrupted()
-
-
-def _interrupted() -> int:
-    """The exit status after a second stop signal, or after Ctrl+C while the workers are loading."""
-    explain_exit("interrupted; exiting without waiting for any running jobs")
-    return INTERRUPTED
+    except KeyboardInterrupt:  # A second stop signal, or Ctrl+C while the workers are loading.
+        explain_exit("interrupted; exiting without waiting for any running jobs")
+        return INTERRUPTED
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -148,14 +136,10 @@ def _open_probe(arguments: argparse.Namespace, workers: list[Worker]) -> Probe |
         raise _UsageError(str(error)) from None
 
 
-def _load_all(targets: list[str]) -> list[Worker]:
-    return list(dict.fromkeys(map(_load, targets)))
-
-
-def _load_without_grace(targets: list[str]) -> list[Worker]:
-    workers = _load_all(targets)
+def _load_all(targets: list[str], stops_at_once: bool) -> list[Worker]:
+    workers = list(dict.fromkeys(map(_load, targets)))
     for worker in workers:
-        worker._stops_at_once = True
+        worker._stops_at_once |= stops_at_once
     return workers
 
 

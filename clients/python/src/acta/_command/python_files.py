@@ -1,11 +1,10 @@
 """Watches the Python files of a project for `acta-worker --reload`, with the optional library watchfiles."""
 
 import logging
+from collections.abc import Callable
 from contextlib import suppress
 from importlib.util import cache_from_source
 from pathlib import Path
-
-from typing_extensions import Self
 
 from .._model.errors import ActaError
 
@@ -31,7 +30,6 @@ class PythonFiles:
         # It would announce each change a second time.
         logging.getLogger("watchfiles").setLevel(logging.WARNING)
         self._root = root
-        self._has_changed = False
         self._changes = watchfiles.watch(
             root,
             watch_filter=lambda _, path: self._is_source(Path(path)),
@@ -42,15 +40,10 @@ class PythonFiles:
             ignore_permission_denied=True,
         )
 
-    def from_now(self) -> Self:
+    def from_now(self) -> Callable[[], bool]:
         """Forget the changes so far. The first call begins the watch."""
         self._take_changes()
-        self._has_changed = False
-        return self
-
-    def have_changed(self) -> bool:
-        self._has_changed = self._has_changed or self._take_changes()
-        return self._has_changed
+        return self._take_changes
 
     def _take_changes(self) -> bool:
         try:

@@ -7,7 +7,6 @@ from collections.abc import Callable
 from multiprocessing import resource_tracker
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
-from typing import Protocol
 
 from .._runtime.clock import monotonic
 from .._runtime.logger import explain_exit, logger
@@ -21,6 +20,8 @@ MISCONFIGURED = 2
 
 Work = Callable[[Callable[[], bool], int], int]
 """Takes a function that says whether to stop, and the exit status for a failure to load. Returns an exit status."""
+Watch = Callable[[], Callable[[], bool]]
+"""Begins to watch the sources. The function that it returns says whether they have changed."""
 
 _TICK = 0.05
 _FIRST_PAUSE = 0.5
@@ -115,20 +116,17 @@ def _run(work: Work, lifeline: Connection, load_failure: int) -> None:
         sys.exit(FAILED)
 
 
-class Sources(Protocol):
-    def have_changed(self) -> bool:
-        """Once it is true, it stays true."""
-
-
-def supervise_with_reloads(work: Work, processes: int, watch: Callable[[], Sources]) -> int:
+def supervise_with_reloads(work: Work, processes: int, watch: Watch) -> int:
     """`watch` is called before each start, so that no change after the import goes unseen."""
+    is_stale = False
 
     def should_stop() -> bool:
-        return shutdown.requested or sources.have_changed()
+        nonlocal is_stale
+        return shutdown.requested or (is_stale := is_stale or have_changed())
 
     with Shutdown() as shutdown:
         while True:
-            sources = watch()
+            have_changed, is_stale = watch(), False
             status = supervise(work, processes, False, should_stop)
             if not should_stop():
                 logger.error("the worker has stopped, and starts again when the code changes")

@@ -20,12 +20,9 @@ class ProjectFiles:
     def __init__(self) -> None:
         self._modules = set(filter(_is_own, iter_all_python_module_files()))
         self._times = self._scan()
-        self._has_changed = False
 
     def have_changed(self) -> bool:
-        if not self._has_changed and monotonic() - self._scanned_at >= _SCAN_INTERVAL:
-            self._has_changed = self._scan() != self._times
-        return self._has_changed
+        return monotonic() - self._scanned_at >= _SCAN_INTERVAL and self._scan() != self._times
 
     def _scan(self) -> dict[Path, int]:
         times = {}

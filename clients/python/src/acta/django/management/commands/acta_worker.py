@@ -52,15 +52,12 @@ class Command(BaseCommand):
             raise CommandError(error, returncode=MISCONFIGURED) from error
         if reload is None:
             reload = settings.DEBUG and not arguments.until_idle and "DJANGO_SETTINGS_MODULE" in os.environ
-        run = _run_with_reloads if reload else command.run_workers
-        if status := run(partial(_load, backend, queues), arguments):
+        load = partial(_load, backend, queues)
+        if reload:
+            with suppress(Exception):  # This only finds the modules to watch. The worker reports their errors.
+                load()
+        if status := command.run_workers(load, arguments, (lambda: ProjectFiles().have_changed) if reload else None):
             sys.exit(status)
-
-
-def _run_with_reloads(load: command.Load, arguments: argparse.Namespace) -> int:
-    with suppress(Exception):  # This only finds the modules to watch. The worker reports their errors.
-        load()
-    return command.run_with_reloads(load, arguments, ProjectFiles)
 
 
 def _load(alias: str, queues: list[str]) -> list[Worker]:
