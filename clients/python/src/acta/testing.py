@@ -14,6 +14,7 @@ from ._clients.client import BaseClient, Client
 from ._encryption.cipher import AnyKeyReader
 from ._model.errors import ActaError
 from ._model.job import Job
+from ._model.request import UnusableBinary
 from ._testing import enqueued, interception
 from ._testing.commits import remove_held_rows
 from ._testing.driver import Driver
@@ -62,7 +63,7 @@ class Server:
     def __init__(self, *arguments: str, database_url: str | None = None) -> None:
         try:
             binary = find_binary()
-        except FileNotFoundError as error:
+        except UnusableBinary as error:
             raise ActaError(str(error)) from None
         with ExitStack() as stack:
             self._folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="acta-")))

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from .._model.json import encode
-from .._model.request import LONG_PATIENCE, Local, Operation, Request
+from .._model.request import LONG_PATIENCE, Operation, Request
 from .._model.wire import bare_names, job_path
 from . import file_rules
 from .attachment import Attachment
@@ -20,7 +20,7 @@ def upload_inputs(queue_path: str, batch: list[dict[str, Any]], idempotency_key:
     if not with_files:
         return
     with ExitStack() as cleanup:
-        sources = yield Local(partial(_open_all, with_files, cleanup))
+        sources = yield partial(_open_all, with_files, cleanup)
         encode(batch)
         for index, item in with_files.items():
             # By name, so that a repeat has the same body even if a folder lists its files in another order.
@@ -34,7 +34,7 @@ def upload_inputs(queue_path: str, batch: list[dict[str, Any]], idempotency_key:
 def attach(job_id: str, holder: dict[str, Any], file: Any, attached: set[str]) -> Operation[Attachment]:
     """`attached` has the names, in lower case, of this claim's results so far."""
     with ExitStack() as cleanup:
-        source = yield Local(partial(Source, *name_file(file), cleanup))
+        source = yield partial(Source, *name_file(file), cleanup)
         file_rules.check_together(attached | {source.name.lower()})
         reply = yield (yield from _request(f"{job_path(job_id)}/attachments", source, **holder))
     attached.add(source.name.lower())
@@ -49,6 +49,6 @@ def _open_all(items: dict[int, dict[str, Any]], cleanup: ExitStack) -> dict[int,
 
 
 def _request(path: str, source: Source, **params: Any) -> Operation[Request]:
-    params = {**params, "name": source.name, "sha256": (yield Local(source.digest))}
+    params = {**params, "name": source.name, "sha256": (yield source.digest)}
     headers = {"Content-Type": "application/octet-stream", "Content-Length": str(source.size)}
     return Request("POST", path, params=params, headers=headers, patience=LONG_PATIENCE, source=source)

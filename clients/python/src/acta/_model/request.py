@@ -8,7 +8,6 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from email.utils import parsedate_to_datetime
 from typing import Any, Generic, Protocol, TypeVar
-from urllib.parse import urlencode
 
 from .wire import fields
 
@@ -76,12 +75,8 @@ class Pause:
     is_claimed: bool = False
 
 
-@dataclass
-class Local:
-    """Work on this machine's files, which a coroutine must do on a thread."""
-
-    work: Callable[[], Any]
-
+# Work on this machine's files, which a coroutine must do on a thread.
+Local = Callable[[], Any]
 
 Operation = Generator[Request | Pause | Local, Any, T]
 """A request is answered with the response's JSON, or with the response if it needs headers, or else raises the server's
@@ -177,7 +172,3 @@ class LocalTimeout(TransportError):
     def __init__(self, message: str, is_unsent: bool) -> None:
         super().__init__(message)
         self.is_unsent = is_unsent
-
-
-def query(params: dict[str, Any]) -> str:
-    return urlencode({name: str(value).lower() if isinstance(value, bool) else value for name, value in params.items()})

@@ -14,6 +14,7 @@ from .clock import monotonic, new_event_loop
 from .logger import logger
 from .process import PerProcess
 from .suspendable import can_suspend, make_suspendable, suspend
+from .threads import wake
 
 _WARNING_INTERVAL = 60.0
 # How long a blocking `result` pauses the other handlers of the background loop. One of them might block on a thread
@@ -188,9 +189,7 @@ class Loops:
     def _wake_held(self) -> None:
         """Have the paused tasks ask again whether they may go on."""
         held, self._held = self._held, []
-        for future in held:
-            if not future.done():
-                future.set_result(None)
+        wake(held)
 
     def _start_background(self) -> asyncio.AbstractEventLoop:
         def main() -> None:

@@ -13,7 +13,7 @@ T = TypeVar("T")
 _forks = 0
 
 
-def at_fork(**hooks: Callable[[], None]) -> None:
+def at_fork(**hooks: Callable[[], object]) -> None:
     if hasattr(os, "register_at_fork"):
         os.register_at_fork(**hooks)
 

@@ -34,6 +34,12 @@ async def on_file_thread(work: Callable[[], T]) -> T:
     return await asyncio.get_running_loop().run_in_executor(_file_threads.get(), copy_context().run, work)
 
 
+def wake(waiters: list[asyncio.Future[None]]) -> None:
+    for waiter in waiters:
+        if not waiter.done():
+            waiter.set_result(None)
+
+
 def start_daemon(name: str, work: Callable[[], T]) -> Future[T]:
     def run() -> None:
         try:

@@ -4,6 +4,7 @@ import random
 import re
 from collections.abc import Callable
 from functools import cache
+from urllib.parse import urlencode
 
 from .._model.errors import ActaError, ApiError, BadAttachment, CallTimedOut, LeaseLost, QueueFull, Unavailable
 from .._model.json import encode
@@ -18,7 +19,6 @@ from .._model.request import (
     TransportError,
     UntrustedServer,
     UnusableBinary,
-    query,
 )
 from .._model.wire import FOREVER
 from .._runtime.clock import monotonic
@@ -96,7 +96,7 @@ class Attempts:
 
     def next(self) -> Exchange:
         request = self._request
-        url = self._endpoint.url + (f"{request.path}?{query(request.params)}" if request.params else request.path)
+        url = self._endpoint.url + (f"{request.path}?{urlencode(request.params)}" if request.params else request.path)
         return Exchange(
             request.method,
             url,

@@ -11,6 +11,7 @@ from itertools import count
 
 from .._model.request import ConnectError, Exchange, ReadError, ReadTimeout, Response, TransportError, UnusableBinary
 from .._runtime.clock import monotonic
+from .._runtime.threads import wake
 from .frames import Frames, call_frame, cancel_frame
 from .launcher import EARLIER_RELEASE, Address
 
@@ -88,7 +89,7 @@ class Channel:
         loop = asyncio.get_running_loop()
         answered: asyncio.Future[None] = loop.create_future()
         call, number = _Call(answered), next(self._numbers)
-        timer = loop.call_later(min(exchange.patience, exchange.deadline - monotonic()), _wake, [answered])
+        timer = loop.call_later(min(exchange.patience, exchange.deadline - monotonic()), wake, [answered])
         try:
             self._queue(number, call, call_frame(number, exchange.method, target, headers, exchange.content or b""))
             if len(self.calls) > 1:  # The other tasks of this turn of the loop may share the write.
@@ -193,7 +194,7 @@ class Channel:
                     call.waiter.release()
         for loop, waiters in of_loops.items():
             with suppress(RuntimeError):  # The loop has closed.
-                loop.call_soon_threadsafe(_wake, waiters)
+                loop.call_soon_threadsafe(wake, waiters)
 
     def _end(self, error: TransportError) -> None:
         queued = self._frames.queued
@@ -209,9 +210,3 @@ class Channel:
 
 class _Hung(Exception):
     """The server has answered neither its calls nor a ping."""
-
-
-def _wake(waiters: list[asyncio.Future[None]]) -> None:
-    for waiter in waiters:
-        if not waiter.done():
-            waiter.set_result(None)

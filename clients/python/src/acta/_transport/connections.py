@@ -1,6 +1,5 @@
 """Takes each try of a client to its server: on the channel of a private server, or else by HTTP."""
 
-from dataclasses import dataclass, field
 from functools import partial
 
 from .._model.request import Exchange, ReadTimeout, Response
@@ -18,20 +17,13 @@ from .turns import Turns
 _CHANNEL_TRIES = range(3)
 
 
-@dataclass
-class _Use:
-    """What a client has done in one process."""
-
-    servers: set[PrivateServer] = field(default_factory=set)
-    is_closed: bool = False
-
-
 class Connections:
     def __init__(self, endpoint: Endpoint, verify: Verify) -> None:
         self._endpoint = endpoint
         self._pools = Pools(endpoint, verify)
         self._turns = Turns()
-        self._use = PerProcess(_Use)
+        self._used: PerProcess[set[PrivateServer]] = PerProcess(set)
+        self._is_closed = PerProcess(lambda: False)
 
     async def request(self, exchange: Exchange, ledger_ids: LedgerIds, is_async: bool) -> Response:
         """Without `is_async`, it blocks and never suspends."""
@@ -59,24 +51,23 @@ class Connections:
             raise
 
     def close(self) -> None:
-        self._use.get().is_closed = True
+        self._is_closed.set(True)
         self.disconnect()
 
     def disconnect(self) -> None:
         """The calls in progress go on, and a later one connects again."""
         self._pools.close()
-        servers = self._use.get().servers
+        servers = self._used.get()
         for server in list(servers):
             servers.discard(server)
             server.remove_user(self)
 
     def _private_for(self, exchange: Exchange) -> PrivateServer | None:
         """The test kit may have sent the request elsewhere."""
-        use = self._use.get()
-        if use.is_closed:
+        if self._is_closed.get():
             raise RuntimeError("the client has been closed")
         private = self._endpoint.private if exchange.url.startswith(PRIVATE_URL) else None
-        if private and private not in use.servers:
-            use.servers.add(private)
+        if private and private not in (servers := self._used.get()):
+            servers.add(private)
             private.add_user(self)
         return private

@@ -25,6 +25,7 @@ class Endpoint:
         # Set for a server's URL without credentials.
         self.local: LocalServer | None = None
         self.outboxes = outboxes
+        self.is_private = False
         self._find_private: Callable[[Outboxes], PrivateServer] | None = None
         self._private: PrivateServer | None = None
         url = url or os.environ.get("ACTA_URL") or DEFAULT_URL
@@ -33,17 +34,10 @@ class Endpoint:
         else:
             self._fault = self._read(url)
 
-    def __repr__(self) -> str:
-        return "<Endpoint>"
-
     def use_private(self, find: Callable[[Outboxes], PrivateServer]) -> None:
         """Send each request to the private server that `find` returns then."""
         self._find_private, self._fault, self._token, self.proxy = find, None, "", None
-        self.url, self._url, self.local = PRIVATE_URL, SecretUrl.parse(PRIVATE_URL), None
-
-    @property
-    def is_private(self) -> bool:
-        return self._find_private is not None
+        self.url, self._url, self.local, self.is_private = PRIVATE_URL, SecretUrl.parse(PRIVATE_URL), None, True
 
     @property
     def private(self) -> PrivateServer | None:
@@ -95,10 +89,6 @@ class Endpoint:
         """What the workers share that can report each other's deaths. A token can report only its own workers."""
         credentials = self.authorization if self._url.auth else self._token.strip()
         return Secret(f"{ledger} {credentials}" if credentials else ledger)
-
-    @property
-    def hostname(self) -> str:
-        return self._url.bare_host
 
     @property
     def authorization(self) -> str | None:

@@ -7,7 +7,7 @@ from typing import Any, TypeVar, cast
 from weakref import WeakSet
 
 from .._model.errors import ApiError
-from .._model.request import LONG_PATIENCE, Listing, Local, Operation, Request, Response, TransportError
+from .._model.request import LONG_PATIENCE, Listing, Operation, Request, Response, TransportError
 from .._runtime.contact import Expectation
 from .._runtime.loops import loops
 from .._runtime.process import PerProcess
@@ -62,8 +62,8 @@ class Http:
                         reply = response if step.needs_headers else _json(response)
                     except ApiError as error:
                         reply = error
-                elif isinstance(step, Local):
-                    reply = await on_file_thread(step.work) if is_async else step.work()
+                elif callable(step):
+                    reply = await on_file_thread(step) if is_async else step()
                 elif is_async:
                     await asyncio.sleep(step.seconds)
                     if len(self._holding) < _MAX_HOLDING:

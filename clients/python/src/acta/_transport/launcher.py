@@ -16,10 +16,11 @@ import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any, cast
 
+from .._model.request import UnusableBinary
 from .._runtime.logger import logger
 from .._runtime.process import at_fork
 from .._version import __version__
@@ -47,15 +48,12 @@ _running: set["ServerProcess"] = set()
 _starting = threading.RLock()
 
 
-@dataclass(frozen=True, repr=False)
+@dataclass(frozen=True)
 class Address:
     """It is no tuple, because error reporters print a tuple's members."""
 
     url: str
-    token: str | None
-
-    def __repr__(self) -> str:
-        return f"<Address {self.url}>"
+    token: str | None = field(repr=False)
 
 
 class ServerProcess:
@@ -170,11 +168,11 @@ def _fields_of(line: str) -> dict[str, Any]:
 
 
 def find_binary() -> str:
-    """Raises FileNotFoundError with advice."""
+    """Raises UnusableBinary with advice."""
     name = os.environ.get("ACTA_ORCHESTRATOR") or _packaged_binary() or "orchestrator"
     if binary := shutil.which(name, path=sysconfig.get_path("scripts")) or shutil.which(name):
         return os.path.abspath(binary)
-    raise FileNotFoundError(f"{name} was not found; {HOW_TO_INSTALL}")
+    raise UnusableBinary(f"{name} was not found; {HOW_TO_INSTALL}")
 
 
 def _packaged_binary() -> str | None:
@@ -196,8 +194,6 @@ def _close_inherited() -> None:
         server._stdout.close()
 
 
-def _await_starts() -> None:
-    _starting.acquire()
-
-
-at_fork(before=_await_starts, after_in_parent=lambda: _starting.release(), after_in_child=_close_inherited)
+at_fork(
+    before=lambda: _starting.acquire(), after_in_parent=lambda: _starting.release(), after_in_child=_close_inherited
+)

@@ -1,24 +1,22 @@
 """Finds the secret of this user's own `orchestrator serve`, for a client without a token."""
 
-import ipaddress
 import os
 
 from .._model.request import ConnectError
 from .._runtime.signs import folders, is_listening, is_private
 from .launcher import Address
 from .private import SHORTAGES
-from .urls import SecretUrl
-
-_Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
+from .urls import SecretUrl, loopback_ips
 
 
 class LocalServer:
     """The servers that a URL may name on this machine. For another machine's URL there are none."""
 
     def __init__(self, url: SecretUrl) -> None:
+        self.hostname = url.bare_host
         # By the name of its sign. The URL has the IP, because `localhost` may also lead to another user's listener.
         self._urls: dict[str, str] = {}
-        for ip in _loopback_ips(url.bare_host):
+        for ip in loopback_ips(url.bare_host):
             name = f"server-{ip}-{url.known_port}".replace(".", "-").replace(":", "-")
             self._urls[name] = url._replace(host=f"[{ip}]" if ip.version == 6 else str(ip)).url.rstrip("/")
 
@@ -29,17 +27,6 @@ class LocalServer:
                 if secret := _live_secret(folder, name):
                     return Address(url, secret)
         return None
-
-
-def _loopback_ips(host: str) -> list[_Ip]:
-    if host.rstrip(".") == "localhost":
-        return [ipaddress.ip_address("127.0.0.1"), ipaddress.ip_address("::1")]
-    try:
-        ip = ipaddress.ip_address(host)
-    except ValueError:
-        return []
-    ip = getattr(ip, "ipv4_mapped", None) or ip
-    return [ip] if ip.is_loopback else []
 
 
 def _live_secret(folder: str, name: str) -> str | None:

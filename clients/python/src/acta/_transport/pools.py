@@ -85,7 +85,7 @@ class Pools:
     def _new_manager(self) -> urllib3.PoolManager:
         options: dict[str, Any] = {"maxsize": _MAX_IDLE_CONNECTIONS}
         if self._endpoint.local and not self._endpoint.proxy:  # The certificate is for the URL's host, not for its IP.
-            options["server_hostname"] = self._endpoint.hostname
+            options["server_hostname"] = self._endpoint.local.hostname
         manager = manager_for(self._endpoint.proxy, self._proxy_trust, **options)
         kinds = manager.pool_classes_by_scheme.items()
         manager.pool_classes_by_scheme = {scheme: _watching(kind) for scheme, kind in kinds}

@@ -178,10 +178,7 @@ class PrivateServer:
 
 
 def _start() -> ServerProcess:
-    try:
-        binary = find_binary()
-    except FileNotFoundError as error:
-        raise UnusableBinary(str(error)) from None
+    binary = find_binary()
     try:
         return ServerProcess([binary, "private-server"], on_death=_log_death)
     except OSError as error:

@@ -10,7 +10,7 @@ from urllib.request import getproxies
 import urllib3
 
 from .trust import Trust
-from .urls import SecretUrl
+from .urls import SecretUrl, loopback_ips
 
 
 def find_proxy(server: SecretUrl) -> SecretUrl | str | None:
@@ -18,7 +18,8 @@ def find_proxy(server: SecretUrl) -> SecretUrl | str | None:
     proxies = getproxies()
     kind = server.scheme if server.scheme and proxies.get(server.scheme) else "all"
     exceptions = proxies.get("no") or os.environ.get("NO_PROXY", "")
-    if not (text := proxies.get(kind)) or _is_loopback(server.bare_host):
+    host = server.bare_host.rstrip(".")
+    if not (text := proxies.get(kind)) or loopback_ips(host) or host.endswith(".localhost"):
         return None
     if any(_matches(entry, server) for entry in exceptions.lower().replace(",", " ").split()):
         return None
@@ -48,15 +49,6 @@ def manager_for(proxy: SecretUrl | None, trust: Trust | None, **options: Any) ->
     context = trust.current() if trust else None
     address = f"{proxy.scheme}://{proxy.netloc}"
     return urllib3.ProxyManager(address, proxy_headers=headers, proxy_ssl_context=context, **options)
-
-
-def _is_loopback(host: str) -> bool:
-    host = host.rstrip(".")
-    try:
-        address = ipaddress.ip_address(host)
-    except ValueError:
-        return host == "localhost" or host.endswith(".localhost")
-    return (getattr(address, "ipv4_mapped", None) or address).is_loopback
 
 
 def _matches(entry: str, server: SecretUrl) -> bool:

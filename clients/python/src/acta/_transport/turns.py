@@ -8,7 +8,7 @@ from .._model.request import LocalTimeout, ReadTimeout, Response
 from .._model.wire import FOREVER
 from .._runtime.clock import monotonic
 from .._runtime.process import PerProcess
-from .._runtime.threads import start_request
+from .._runtime.threads import start_request, wake
 from .flight import Flight
 
 # A burst of coroutines waits its turn rather than using up the process's file descriptors.
@@ -19,6 +19,9 @@ _SLOW_REQUEST = 0.5
 _MAX_SLOW_REQUESTS = 100
 # A thread that waits for the server ends by the deadline itself, and knows the cause. This is for any other.
 _GRACE = 0.1
+
+# The free turns of an event loop, and its slow requests.
+_LoopTurns = tuple[asyncio.Semaphore, set[Flight]]
 
 
 class Turns:
@@ -35,48 +38,37 @@ class Turns:
             for other in list(of_loops):
                 if other.is_closed():
                     of_loops.pop(other, None)
-            of_loops[loop] = _LoopTurns()
-        return await of_loops[loop].run(flight, request)
+            of_loops[loop] = asyncio.Semaphore(_ASYNC_REQUESTS), set()
+        free, slow = of_loops[loop]
 
+        def pass_turn() -> None:
+            if len(slow) < _MAX_SLOW_REQUESTS:
+                slow.add(flight)
+                free.release()
 
-class _LoopTurns:
-    def __init__(self) -> None:
-        self._free = asyncio.Semaphore(_ASYNC_REQUESTS)
-        self._slow: set[Flight] = set()
-
-    async def run(self, flight: Flight, request: Callable[[], Response]) -> Response:
         try:
-            await asyncio.wait_for(self._free.acquire(), _time_left(flight) if self._free.locked() else None)
+            await asyncio.wait_for(free.acquire(), _time_left(flight) if free.locked() else None)
         except asyncio.TimeoutError:
             raise LocalTimeout("this client was still waiting for its other requests to end", is_unsent=True) from None
-        timer = asyncio.get_running_loop().call_later(_SLOW_REQUEST, self._pass_turn, flight)
+        timer = loop.call_later(_SLOW_REQUEST, pass_turn)
         try:
             return await _on_thread(flight, request)
         finally:
             timer.cancel()
-            if flight in self._slow:
-                self._slow.remove(flight)
+            if flight in slow:
+                slow.remove(flight)
             else:
-                self._free.release()
-
-    def _pass_turn(self, flight: Flight) -> None:
-        if len(self._slow) < _MAX_SLOW_REQUESTS:
-            self._slow.add(flight)
-            self._free.release()
+                free.release()
 
 
 async def _on_thread(flight: Flight, request: Callable[[], Response]) -> Response:
-    def wake() -> None:
-        if not ended.done():
-            ended.set_result(None)
-
     def work() -> None:
         try:
             outcomes.append(request())
         except BaseException as error:
             outcomes.append(error)
         with suppress(RuntimeError):  # The loop has closed.
-            loop.call_soon_threadsafe(wake)
+            loop.call_soon_threadsafe(wake, [ended])
 
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[None] = loop.create_future()
@@ -85,7 +77,7 @@ async def _on_thread(flight: Flight, request: Callable[[], Response]) -> Respons
         start_request(work)
     except RuntimeError:  # The process has no room for a thread, or is exiting.
         return request()
-    timer = None if (left := _time_left(flight)) is None else loop.call_later(left + _GRACE, wake)
+    timer = None if (left := _time_left(flight)) is None else loop.call_later(left + _GRACE, wake, [ended])
     try:
         await ended
     finally:

@@ -1,5 +1,6 @@
 """The URL of a server or a proxy, which may have a password."""
 
+import ipaddress
 from base64 import b64encode
 from urllib.parse import unquote_to_bytes
 
@@ -38,3 +39,14 @@ class SecretUrl(Url):
     def basic_credentials(self) -> str:
         user, _, password = (self.auth or "").partition(":")
         return "Basic " + b64encode(unquote_to_bytes(f"{user}:{password}")).decode()
+
+
+def loopback_ips(host: str) -> list[ipaddress.IPv4Address | ipaddress.IPv6Address]:
+    if host.rstrip(".") == "localhost":
+        return [ipaddress.ip_address("127.0.0.1"), ipaddress.ip_address("::1")]
+    try:
+        ip = ipaddress.ip_address(host)
+    except ValueError:
+        return []
+    ip = getattr(ip, "ipv4_mapped", None) or ip
+    return [ip] if ip.is_loopback else []
