@@ -6,8 +6,9 @@ from typing import Any, cast
 
 from .._attachments.source import list_files
 from .._model.job import Added, Job, Staged
+from .._model.wire import fields
 from .._runtime.logger import logger
-from .options import NewItem, item_fields
+from .options import NewItem
 
 # The key under which `Task.item` names its queue for a spawn. It is no option, so `NewItem` does not declare it.
 TASK_QUEUE = "task_queue"
@@ -34,7 +35,7 @@ def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
     batch = []
     for index, item in enumerate(items):
         _check_shape(index, item)
-        encoded = item_fields(item)
+        encoded = fields(item)
         if metadata := encoded.pop("metadata", None):
             encoded["metadata"] = _checked_metadata(f"items[{index}].metadata", metadata)
         if type(cost := encoded.get("cost", 1)) is not int or not 1 <= cost <= _MAX_COST:

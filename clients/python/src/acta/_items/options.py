@@ -7,7 +7,7 @@ from typing import Any, Literal, TypedDict
 
 from .._attachments.attachment import Files
 from .._model.job import Added, Job, Staged
-from .._model.wire import NAME_RULE, Duration, fields, is_name, to_seconds
+from .._model.wire import NAME_RULE, Duration, is_name, to_seconds
 
 
 class ItemOptions(TypedDict, total=False):
@@ -74,13 +74,6 @@ class NewItem(ItemOptions, total=False):
     """A payload with its settings."""
 
     payload: Any
-
-
-_DURATIONS = {"lease", "timeout", "max_delay"}
-
-
-def item_fields(item: Mapping[str, Any]) -> dict[str, Any]:
-    return fields(item, _DURATIONS)
 
 
 def allows_no_retry(options: ItemOptions) -> bool:

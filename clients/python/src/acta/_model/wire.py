@@ -4,7 +4,7 @@ import math
 import os
 import re
 import time
-from collections.abc import Container, Mapping
+from collections.abc import Mapping
 from datetime import datetime, timedelta, timezone
 from functools import lru_cache
 from typing import Any
@@ -90,7 +90,7 @@ def utc_text(time: datetime) -> str:
     return time.astimezone(timezone.utc).isoformat(timespec="milliseconds")
 
 
-def fields(options: Mapping[str, Any], durations: Container[str] = ("lease", "retry_after", "wait")) -> dict[str, Any]:
+def fields(options: Mapping[str, Any]) -> dict[str, Any]:
     """Turn keyword arguments into request fields, leaving out those that are None."""
     result = {}
     for name, value in options.items():
@@ -98,7 +98,7 @@ def fields(options: Mapping[str, Any], durations: Container[str] = ("lease", "re
             continue
         if name == "scheduled_at" and not isinstance(value, datetime):
             raise ValueError(f"scheduled_at must be a datetime, not {value!r}; to delay an item, use run_at")
-        if name in durations:
+        if name in ("lease", "timeout", "max_delay", "retry_after", "wait"):
             value = duration(name, value)
         elif name in ("run_at", "expires_at", "scheduled_at", "since", "until"):
             value = timestamp(name, value)

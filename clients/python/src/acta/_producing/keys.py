@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from .._encryption.cipher import Cipher
 from .._model.errors import ApiError
 from .._model.request import Operation, Request
-from .._model.wire import Duration, bare_names, fields, job_path, qualify, queue_path, seconds
+from .._model.wire import Duration, bare_names, fields, job_path, qualify, queue_path, seconds, segment
 from .._runtime.clock import monotonic
 from . import operations
 from .following import Follower, within_wait
@@ -93,7 +93,14 @@ def cancel(target: Target, force: bool, reason: str | None) -> Operation[None]:
 
 
 def signal(cipher: Cipher, target: Target, name: str, payload: Any, idempotency_key: str | None) -> Operation[None]:
-    return _action(target, lambda job_id: operations.signal_request(cipher, job_id, name, payload, idempotency_key))
+    def request_for(job_id: str) -> Request:
+        cipher.refuse_late_keys()
+        request = operations.action(job_id, "signal", name=name, payload=cipher.encrypt(payload, job_id))
+        if idempotency_key is not None:
+            request.headers, request.is_repeatable = {"Idempotency-Key": segment("key", idempotency_key)}, True
+        return request
+
+    return _action(target, request_for)
 
 
 def _action(target: Target, request_for: Callable[[str], Request]) -> Operation[None]:

@@ -51,14 +51,6 @@ def restart(job_id: str, keep_steps: bool | None, from_step: str | None, reason:
     return list((yield action(job_id, "restart", reason=reason, **choice)).get("repeats", []))
 
 
-def signal_request(cipher: Cipher, job_id: str, name: str, payload: Any, idempotency_key: str | None) -> Request:
-    cipher.refuse_late_keys()
-    request = action(job_id, "signal", name=name, payload=cipher.encrypt(payload, job_id))
-    if idempotency_key is not None:
-        request.headers, request.is_repeatable = {"Idempotency-Key": segment("key", idempotency_key)}, True
-    return request
-
-
 def related(cipher: Cipher, job_id: str, route: str, status: LinkStatus | None) -> Listing[JobResult]:
     path = f"{job_path(job_id)}/{route}"
     return Listing(path, lambda raw: JobResult._parse(cipher.decrypt_job(raw)), {"status": status})

@@ -105,17 +105,13 @@ def _encode_item(cipher: Cipher, item: NewItem | None) -> dict[str, Any]:
 
 def _encode_options(options: ScheduleOptions) -> dict[str, Any]:
     encoded: dict[str, Any] = {**options}
-    if holidays := _encode_holidays(encoded.pop("holidays", None)):
+    if isinstance(days := encoded.pop("holidays", None), str | date):
+        raise TypeError(f"holidays must be a list, such as [{days!r}]")
+    if days is not None and (holidays := [str(day) for day in days]):
         encoded["holidays"] = holidays
     if (business_day := encoded.pop("business_day", None)) is not None:
         encoded["businessDay"] = business_day
     return encoded
-
-
-def _encode_holidays(days: Iterable[date | str] | None) -> list[str]:
-    if isinstance(days, str | date):
-        raise TypeError(f"holidays must be a list, such as [{days!r}]")
-    return [] if days is None else [str(day) for day in days]
 
 
 def _path(queue_path: str, name: str) -> str:

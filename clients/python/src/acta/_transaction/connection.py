@@ -113,25 +113,23 @@ class Driver:
                 return cast(T, end.value)
 
     async def answer(self, statement: Statement) -> Any:
-        return await self.execute_async(statement) if self.is_async else self.execute(statement)
-
-    def execute(self, statement: Statement) -> Any:
         if self.package == "sqlalchemy":
-            return _reply_of(self.connection.execute(*_for_sqlalchemy(statement)), statement)
+            result = self.connection.execute(*_for_sqlalchemy(statement))
+            result = await result if self.is_async else result
+            if statement.returns_rows:  # SQLAlchemy takes a pragma without rows for a statement that returns none.
+                return result.all() if result.returns_rows else []
+            return result.scalar() if statement.returns else None
+        if self.package == "asyncpg":
+            return await self.connection.fetchval(_numbered(statement, "${}".format), *statement.parameters)
+        if self.is_async:
+            async with self._cursor() as cursor:
+                await cursor.execute(self._sql_for(cursor, statement), statement.parameters)
+                return _only_value(await cursor.fetchone()) if statement.returns else None
         with closing(self._cursor()) as cursor:
             cursor.execute(self._sql_for(cursor, statement), statement.parameters)
             if statement.returns_rows:
                 return _plain_rows(cursor)
             return _only_value(cursor.fetchone()) if statement.returns else None
-
-    async def execute_async(self, statement: Statement) -> Any:
-        if self.package == "sqlalchemy":
-            return _reply_of(await self.connection.execute(*_for_sqlalchemy(statement)), statement)
-        if self.package == "asyncpg":
-            return await self.connection.fetchval(_numbered(statement, "${}".format), *statement.parameters)
-        async with self._cursor() as cursor:
-            await cursor.execute(self._sql_for(cursor, statement), statement.parameters)
-            return _only_value(await cursor.fetchone()) if statement.returns else None
 
     def _cursor(self) -> Any:
         if self.package == "psycopg":  # The connection's row factory may build the application's own class.
@@ -167,13 +165,6 @@ def _numbered(statement: Statement, placeholder: Callable[[int], str]) -> str:
 def _for_sqlalchemy(statement: Statement) -> tuple[Any, dict[str, str | None]]:
     clause = sys.modules["sqlalchemy"].text(_numbered(statement, ":p{}".format))
     return clause, {f"p{number}": value for number, value in enumerate(statement.parameters, 1)}
-
-
-def _reply_of(result: Any, statement: Statement) -> Any:
-    """For SQLAlchemy, which takes a pragma without rows for a statement that returns none."""
-    if statement.returns_rows:
-        return result.all() if result.returns_rows else []
-    return result.scalar() if statement.returns else None
 
 
 def _plain_rows(cursor: Any) -> list[list[Any]]:

@@ -26,16 +26,12 @@ class DeclaredQueues(Served):
         return Served(dict.fromkeys([self.first, *self._find_others()], 1))
 
 
-def queues_of_imported_tasks(alias: str) -> set[str]:
-    return _queues_of_tasks(alias, sys.modules.copy())
-
-
 def queues_known_to_every_worker(alias: str) -> set[str]:
     """A worker imports each application's `tasks` module, but perhaps no other that this process has."""
-    return {"default"} | _queues_of_tasks(alias, (f"{app.name}.tasks" for app in apps.get_app_configs()))
+    return {"default"} | queues_of_tasks(alias, (f"{app.name}.tasks" for app in apps.get_app_configs()))
 
 
-def _queues_of_tasks(alias: str, module_names: Iterable[str]) -> set[str]:
+def queues_of_tasks(alias: str, module_names: Iterable[str]) -> set[str]:
     names = set()
     for module_name in module_names:
         for value in _members(sys.modules.get(module_name)):

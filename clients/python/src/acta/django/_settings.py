@@ -1,5 +1,6 @@
 """The client, queues and worker that one entry of `TASKS` describes."""
 
+import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -16,7 +17,7 @@ from .._items.options import ItemOptions
 from .._model.wire import NAME_RULE, is_name
 from .._producing.producer import BaseQueue
 from .._runtime.logger import logger
-from ._any_queue import DeclaredQueues, queues_known_to_every_worker, queues_of_imported_tasks
+from ._any_queue import DeclaredQueues, queues_known_to_every_worker, queues_of_tasks
 from ._jobs import check_task_options
 from ._ledger import RelayingWorker, check_ledger, leave_relay_to_workers, server_of
 from ._running import TaskHandler
@@ -92,7 +93,7 @@ class Settings:
             )
 
     def _other_declared_queues(self) -> list[BaseQueue]:
-        names = sorted(queues_of_imported_tasks(self._alias) - {"default"})
+        names = sorted(queues_of_tasks(self._alias, sys.modules.copy()) - {"default"})
         # Nothing can be enqueued under an invalid name, so it must not stop the worker.
         return [self.queue(name) for name in names if is_name(self._prefix + name)]
 
