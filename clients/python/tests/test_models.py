@@ -90,7 +90,7 @@ def test_a_step_keeps_a_model(queue, value):
     for item in queue.items():
         with item:
             seen.append(item.step("make", lambda: value if not seen else None))
-            step_values._classes.clear()  # As in another process.
+            step_values.registered.clear()  # As in another process.
             assert item.attempts == 2
     assert seen == [value, value]
 

@@ -18,5 +18,5 @@ VALUES = {
 @pytest.mark.parametrize("name", VALUES)
 def test_a_step_saves_a_value_of_this_package_under_its_released_name(name, monkeypatch):
     saved = step_values.freeze(VALUES[name])
-    monkeypatch.setattr(step_values, "_classes", {})  # As in another process.
+    monkeypatch.setattr(step_values, "registered", {})  # As in another process.
     assert (saved["class"], step_values.thaw(saved)) == (name, VALUES[name])

@@ -50,7 +50,7 @@ def kept(app, value):
 
     def handler(item):
         seen.append(item.step("make", lambda: work()))
-        step_values._classes.clear()
+        step_values.registered.clear()
         item.sleep(HOUR, step="pause")
 
     assert (app.play(handler).state, work.call_count, len(seen)) == ("succeeded", 1, 2)

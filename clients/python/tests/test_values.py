@@ -57,7 +57,7 @@ def test_payloads_and_outputs_are_plain_json_and_steps_keep_their_types(client, 
     for item in queue.items():
         with item:
             seen.append(item.step("make", lambda: value if not seen else None))
-            step_values._classes.clear()  # As in another process.
+            step_values.registered.clear()  # As in another process.
             assert item.attempts == 2
             item.output = value
     assert (seen, set(map(plain_type, seen))) == ([value, value], {type(value)})

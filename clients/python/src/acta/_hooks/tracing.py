@@ -2,10 +2,8 @@
 
 import re
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from typing import Any
-
-from typing_extensions import Self
 
 from .._model.job import Job
 from .._version import __version__
@@ -53,7 +51,7 @@ def handle_batch(jobs: list[Job]) -> Iterator[None] | None:
     return _process(jobs[0], context.Context(), links, {"messaging.batch.message_count": len(jobs)})
 
 
-class Span:
+class Span(AbstractContextManager["Span"]):
     """A span that ends with a `with` block. Without OpenTelemetry it does nothing.
 
     OpenTelemetry's context managers assign to an exception's traceback, which a frozen dataclass refuses.
@@ -61,9 +59,6 @@ class Span:
 
     def __init__(self, span: "trace.Span | None") -> None:
         self._span = span
-
-    def __enter__(self) -> Self:
-        return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self.end(error)

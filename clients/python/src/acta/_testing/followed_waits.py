@@ -18,6 +18,7 @@ from .._worker.handler_task import HandlerTask, awaited_by
 # so this must be longer than a test's slowest real work.
 PATIENCE = 60.0
 _TICK = 0.05
+_PENDING_WAIT = AsyncCalls.wait_until_run_must_end.__code__
 
 _Task = asyncio.Task[Any]
 
@@ -58,7 +59,7 @@ async def _watch(call: Call, bystanders: set[_Task]) -> None:
 def _followers(handler: HandlerTask, tasks: set[_Task]) -> list[_Task]:
     """The tasks that are blocked on an event, a queue or a lock that a wait's task has, unless any task can go on."""
     stacks = {task: _frames(task) for task in tasks}
-    waits = {task for task, frames in stacks.items() if any(map(_is_pending_wait, frames))}
+    waits = {task for task, frames in stacks.items() if any(frame.f_code is _PENDING_WAIT for frame in frames)}
     frames_of_waits = [frame for task in waits for frame in stacks[task]]
     frames_of_waits += [frame for task in handler.at_suspension if task.done() for frame in task.get_stack()]
     held = {id(value) for frame in frames_of_waits for value in frame.f_locals.values()}
@@ -83,10 +84,6 @@ def _frames(task: _Task) -> list[FrameType]:
         frames.append(frame)
         coroutine = coroutine.cr_await
     return frames
-
-
-def _is_pending_wait(frame: FrameType) -> bool:
-    return frame.f_code is AsyncCalls.wait_until_run_must_end.__code__
 
 
 def _awaits_tasks(future: asyncio.Future[Any], innermost: FrameType) -> bool:

@@ -240,13 +240,13 @@ class AsyncItem:
 class AsyncChildren:
     """`Children`, whose results are read with `async for`."""
 
-    def __init__(self, item: AsyncItem, covered: family.Covered) -> None:
-        self._counts, self._outcomes = covered
+    def __init__(self, item: AsyncItem, children: family.Children) -> None:
+        self._children = children
         self._item = item
 
     @property
     def counts(self) -> ChildCounts:
-        return family.look_at(self._item._attempt, self._counts)
+        return self._children.counts
 
     def results(self, status: LinkStatus | None = None) -> AsyncIterator[JobResult]:
-        return self._item._read(family.children_pages(self._item._attempt, self.counts, self._outcomes, status))
+        return self._item._read(self._children._pages(self.counts.total, status))

@@ -13,17 +13,8 @@ def is_in_use() -> bool:
     return "django.db" in sys.modules and bool(sys.modules["django.conf"].settings.configured)
 
 
-def renew_connections(_: object) -> Iterator[None] | None:
+def renew_connections(_: object) -> Iterator[None]:
     """The hook of blocking handlers. Without it, a thread would keep a broken connection for ever."""
-    return _renew_connections() if is_in_use() else None
-
-
-def own_orm_thread(_: object) -> AsyncIterator[None] | None:
-    """The hook of async handlers. Without it, all their queries would take turns on one thread and connection."""
-    return _own_orm_thread() if is_in_use() else None
-
-
-def _renew_connections() -> Iterator[None]:
     owner, close_old_connections = Owner(), sys.modules["django.db"].close_old_connections
     close_old_connections()
     try:
@@ -33,7 +24,8 @@ def _renew_connections() -> Iterator[None]:
             close_old_connections()
 
 
-async def _own_orm_thread() -> AsyncIterator[None]:
+async def own_orm_thread(_: object) -> AsyncIterator[None]:
+    """The hook of async handlers. Without it, all their queries would take turns on one thread and connection."""
     owner, sync = Owner(), importlib.import_module("asgiref.sync")
     context = await sync.ThreadSensitiveContext().__aenter__()
     try:

@@ -47,19 +47,15 @@ class FailureLog:
 
     def settled(self, outcome: Outcome, result: dict[str, Any]) -> None:
         is_repeat, self._is_settled = self._is_settled, True
-        if not is_repeat:
-            self._log_result(outcome, result)
+        if not is_repeat and (message := message_of(outcome)):
+            if result.get("state") == "failed":
+                arguments = (self._job["id"], self._job.get("name", "no name"), message)
+                (self.context or Context()).copy().run(
+                    logger.error, "%s (%s) failed for good: %s", *arguments, exc_info=self._error
+                )
+            elif self.awaits_result:
+                self._warn(outcome, result.get("reason"))
         self.clear()
-
-    def _log_result(self, outcome: Outcome, result: dict[str, Any]) -> None:
-        if result.get("state") == "failed" and (message := message_of(outcome)):
-            job = self._job
-            arguments = (job["id"], job.get("name", "no name"), message)
-            (self.context or Context()).copy().run(
-                logger.error, "%s (%s) failed for good: %s", *arguments, exc_info=self._error
-            )
-        elif self.awaits_result and message_of(outcome):
-            self._warn(outcome, result.get("reason"))
 
     def clear(self) -> None:
         """Drop the error and the context, which would keep the item in memory."""

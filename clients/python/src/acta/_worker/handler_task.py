@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from contextvars import ContextVar
-from typing import Any, Protocol
+from typing import Any
 
 from .._model.errors import Suspend, ungroup
 
@@ -12,19 +12,11 @@ from .._model.errors import Suspend, ungroup
 _run: ContextVar[object] = ContextVar("acta.run")
 
 
-class _Attempt(Protocol):
-    # Its `AsyncCalls`, whose module imports this one.
-    calls: Any
-    history: Any
-
-    @property
-    def is_halted_or_settled(self) -> bool: ...
-
-
 class HandlerTask:
     """Create it in the task that calls the handler."""
 
-    def __init__(self, attempts: Sequence[_Attempt]) -> None:
+    def __init__(self, attempts: Sequence[Any]) -> None:
+        """The type `Attempt` is not named, because its module imports this one."""
         self._task = asyncio.current_task()
         self._attempts = attempts
         self._interruption: BaseException | None = None

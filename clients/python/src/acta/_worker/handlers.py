@@ -14,7 +14,7 @@ from .._model.errors import ungroup
 from .._model.wire import NAME_RULE, is_name
 from .attempt import Attempt
 from .call import Call, Registration
-from .django_hooks import own_orm_thread, renew_connections
+from .django_hooks import is_in_use, own_orm_thread, renew_connections
 from .handler_task import HandlerTask
 from .item import Item, make_current
 from .redefinition import is_redefinition
@@ -81,10 +81,8 @@ class Handlers:
         def work() -> None:
             output = _invoke(call)
             if inspect.iscoroutine(output):  # The function turns out to be async, such as one under a decorator.
-                wait(
-                    call,
-                    Around([own_orm_thread], call, call).run_async(lambda: _await(call, lambda: output)),
-                )
+                around = Around([own_orm_thread] if is_in_use() else [], call, call)
+                wait(call, around.run_async(lambda: _await(call, lambda: output)))
             else:
                 call.accept(output)
 
@@ -94,7 +92,7 @@ class Handlers:
             call.attempts[0].check()
             call.attempts[0].refuse_repeat()
         try:
-            self._around(call, [] if keeps_connections else [renew_connections]).run(work)
+            self._around(call, [renew_connections] if is_in_use() and not keeps_connections else []).run(work)
             if call.handler.size:
                 call.accept_from_hooks()
         except BaseException as error:
@@ -111,7 +109,8 @@ class Handlers:
             await first.check_async()
             first.refuse_repeat()
         try:
-            await self._around(call, [own_orm_thread]).run_async(lambda: _await(call, lambda: _invoke(call)))
+            around = self._around(call, [own_orm_thread] if is_in_use() else [])
+            await around.run_async(lambda: _await(call, lambda: _invoke(call)))
             if call.handler.size:
                 call.accept_from_hooks()
         except BaseException as error:

@@ -321,7 +321,7 @@ class Item(Job):
     @misuse.needs_name('item.wait_for_children(step="children")')
     def wait_for_children(self, *, step: str) -> family.Children:
         """Like `sleep`, until all children spawned so far have finished in any way. Returns at once if they have."""
-        return family.Children(self._attempt, waits.ChildrenWait(self._attempt, step).run())
+        return waits.ChildrenWait(self._attempt, step).run()
 
     def dependencies(self, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List the jobs that this one ran after, with their outputs, in the order of its `after`."""

@@ -2,40 +2,38 @@
 
 import threading
 from collections.abc import Mapping, Sequence
-from typing import Generic, TypeVar
 
 from .._runtime.clock import monotonic
-
-Q = TypeVar("Q")
+from .queue_worker import QueueWorker
 
 _FAILURE_INTERVAL = 1.0
 
 
-class Order(Generic[Q]):
+class Order:
     """Stride scheduling: a start moves its queue's pass on by the inverse of its weight, and the lowest pass is first.
 
     Queues without weights never move. Failure queues are first once a second and while they have jobs, else last.
     """
 
-    def __init__(self, weights: Mapping[Q, int | None], failure_queues: Sequence[Q]) -> None:
+    def __init__(self, weights: Mapping[QueueWorker, int | None], failure_queues: Sequence[QueueWorker]) -> None:
         self._weights = weights
         self._passes = dict.fromkeys(weights, 0.0)
         self._failure_queues = list(failure_queues)
         self._failures_due_at = 0.0
         self._lock = threading.Lock()
 
-    def current(self) -> list[Q]:
+    def current(self) -> list[QueueWorker]:
         with self._lock:
             queues = sorted(self._passes, key=self._passes.__getitem__)
         if monotonic() >= self._failures_due_at:
             return self._failure_queues + queues
         return queues + self._failure_queues
 
-    def note_empty(self, queues: Sequence[Q]) -> None:
+    def note_empty(self, queues: Sequence[QueueWorker]) -> None:
         if self._failure_queues and self._failure_queues[-1] in queues:
             self._failures_due_at = monotonic() + _FAILURE_INTERVAL
 
-    def note_starts(self, queue: Q, count: int, empty: Sequence[Q] = ()) -> None:
+    def note_starts(self, queue: QueueWorker, count: int, empty: Sequence[QueueWorker] = ()) -> None:
         """`empty` has the queues that were tried before `queue`. They cannot save up their share for later."""
         self.note_empty(empty)
         if queue not in self._weights:

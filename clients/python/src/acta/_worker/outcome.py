@@ -33,6 +33,7 @@ REFUSED_CODE = "invalid-outcome"
 _MAX_TEXT = 64 * 1024
 # For a message that one request may repeat for each job of a batch.
 _MAX_SHARED_BYTES = 1024
+# For a job that this worker cannot continue with this server.
 _POSTPONEMENT = timedelta(seconds=30)
 _STOP_MESSAGES = {
     "timeout": "the attempt did not finish within its timeout",
@@ -97,18 +98,13 @@ def message_of(outcome: Outcome) -> str | None:
     return _STOP_MESSAGES.get(outcome["facts"]["stop"]) if outcome["outcome"] == "stopped" else outcome.get("message")
 
 
-def postponed(now: datetime) -> Outcome:
-    """A short snooze, for a job that this worker cannot continue with this server."""
-    return {"outcome": "snooze", "until": utc_text(now + _POSTPONEMENT)}
-
-
 def substitutes(outcome: Outcome, refusal: Exception, now: datetime) -> list[Outcome]:
     """What to send in turn for an outcome that the server has refused.
 
     Either the outcome is invalid, or the server was rolled back and lacks a field. That must not fail a healthy job.
     """
     if "waits" in outcome or outcome.get("reason") in ("missing-key", "not-started"):
-        return [postponed(now)]
+        return [{"outcome": "snooze", "until": utc_text(now + _POSTPONEMENT)}]
     if outcome["outcome"] == "stopped":
         return [CANCELLED if outcome["facts"]["stop"] == "cancel" else RELEASE]
     # Another attempt would repeat work that is done, but a system failure keeps its retries.

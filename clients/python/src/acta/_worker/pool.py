@@ -18,7 +18,7 @@ from .._model.wire import FOREVER
 from .._runtime.clock import monotonic
 from .ahead import Ahead
 from .attempt import Attempt
-from .batches.collector import Batches, is_answer_overdue, is_overdue, prepare
+from .batches.collector import Batches, is_overdue, prepare
 from .call import Call
 from .exiting import disown_pool_threads
 from .health import Health
@@ -270,7 +270,7 @@ class Pool:
     def _start_batch(self, call: Call) -> None:
         try:
             self._batches.fill(call, call.handler.wait, self._refuses_jobs, partial(self._refill, 0))
-            if self._ahead and not self._ahead.wait(lambda: self._stopping() or is_answer_overdue(call)):
+            if self._ahead and not self._ahead.wait(lambda: self._stopping() or is_overdue(call, is_filled=True)):
                 self._ahead.hold_back(call.attempts)
             with self._changed:
                 self._release_held_back()

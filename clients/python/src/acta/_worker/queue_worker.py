@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import cache, partial
+from functools import cache
 from typing import Any, TypeVar, cast
 
 from .._hooks.middleware import Chain
@@ -138,9 +138,6 @@ class QueueWorker:
     def holds_suspect(self) -> bool:
         return any(attempt.must_run_alone() for attempt in self._suspects.copy())
 
-    def has_ended(self, stopped: Callable[[], bool]) -> bool:
-        return self.is_closed or stopped()
-
     def get(self, path: str, params: dict[str, Any] | None = None) -> Any:
         return self.http.request("GET", path, params=params, retry_while=self._is_open)
 
@@ -172,7 +169,7 @@ class QueueWorker:
 
     def claim(self, count: int, wait: float, stopped: Callable[[], bool], explain: Explain) -> list[Attempt]:
         """Claim up to `count` items. Returns none after `wait` seconds, or once `stopped`."""
-        return poll(self.poll_once, count, wait, self.http.retry_for, partial(self.has_ended, stopped), explain)
+        return poll(self.poll_once, count, wait, self.http.retry_for, lambda: self.is_closed or stopped(), explain)
 
     def poll_once(self, claim: Claim, wait: float) -> list[Attempt]:
         """Send one long poll."""

@@ -84,7 +84,10 @@ class QueueWorkers:
 
     def register(self, retry_while: Callable[[], bool]) -> None:
         """Tell the ledger what the worker has declared. It makes no request once that is done."""
-        self._register_failures(retry_while)
+        while self._unregistered:  # The ledger then keeps final failures for the on-failure handlers.
+            http, path, body = self._first.http, self._unregistered[-1]._path, fields({"names": self._failure_names})
+            http.request("POST", f"{path}/on-failure", body, headers=bare_names(path), retry_while=retry_while)
+            self._unregistered.pop()
         for schedule in list(self._schedules.values()):
             if schedule not in self._stored:
                 self._store(schedule, retry_while)
@@ -97,20 +100,13 @@ class QueueWorkers:
             raise
         self._stored.add(schedule)
 
-    def _register_failures(self, retry_while: Callable[[], bool]) -> None:
-        """Have the ledger keep final failures for the on-failure handlers."""
-        while self._unregistered:
-            http, path, body = self._first.http, self._unregistered[-1]._path, fields({"names": self._failure_names})
-            http.request("POST", f"{path}/on-failure", body, headers=bare_names(path), retry_while=retry_while)
-            self._unregistered.pop()
-
     def claim(self, count: int, wait: float, stopped: Stopped, explain: Explain | None = None) -> list[Attempt]:
         """Like `QueueWorker.claim`, from the first queue that has jobs."""
         first = self._first
         # Set before `stopped` is asked, so that a stop either prevents the poll or finds it.
         self._is_polling = wait > 0
         try:
-            return poll(self._claim, count, wait, first.http.retry_for, partial(first.has_ended, stopped), explain)
+            return poll(self._claim, count, wait, first.http.retry_for, lambda: first.is_closed or stopped(), explain)
         finally:
             self._is_polling = False
 

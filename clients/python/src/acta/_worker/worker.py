@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import ssl
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, ExitStack
 from functools import partial
@@ -28,7 +29,7 @@ from .health import Health, Probe, parse_address
 from .in_process import InProcess
 from .intake import Intake
 from .isolation.child import SetUp, refuse_while_loading
-from .isolation.isolated import Isolated, Isolation, check_isolation
+from .isolation.isolated import Isolated, Isolation
 from .pool import Pool, Runner
 from .queue_worker import QueueWorker
 from .queue_workers import QueueWorkers
@@ -294,7 +295,10 @@ class Worker:
         if self._handlers.names(on_failure=True) != []:
             self._served.at_start().check_failure_queues()
         if self._isolation:
-            check_isolation(self._served.first._http.verify)
+            if isinstance(self._served.first._http.verify, ssl.SSLContext):
+                raise ValueError(
+                    "with isolation, the client's `verify` must be a path: a child cannot share an SSLContext"
+                )
             self._handlers.pickled()
         return seconds("wait", wait)
 

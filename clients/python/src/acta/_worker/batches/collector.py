@@ -108,13 +108,9 @@ class Batches:
         return call
 
 
-def is_overdue(call: Call) -> bool:
+def is_overdue(call: Call, is_filled: bool = False) -> bool:
     """Whether a batch has waited for as long as its jobs' timeouts allow."""
-    return any(attempt.time_until(_BEGIN_BY) <= 0 for attempt in call.attempts)
-
-
-def is_answer_overdue(call: Call) -> bool:
-    return any(attempt.time_until(_ANSWER_BY) <= 0 for attempt in call.attempts)
+    return any(attempt.time_until(_ANSWER_BY if is_filled else _BEGIN_BY) <= 0 for attempt in call.attempts)
 
 
 def prepare(call: Call) -> list[Attempt]:

@@ -2,7 +2,6 @@
 
 import atexit
 import multiprocessing
-import ssl
 import time
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
@@ -16,7 +15,6 @@ from ..._model.wire import FOREVER, parse_time
 from ..._runtime.clock import monotonic
 from ..._runtime.logger import logger
 from ..._transport.lending import lend
-from ..._transport.trust import Verify
 from ..ahead import Ahead
 from ..attempt import Attempt
 from ..call import Call
@@ -55,11 +53,6 @@ class Isolation:
         for name, value in vars(self).items():
             if value is not None and (type(value) is not int or value < 1):
                 raise ValueError(f"{name} must be a whole number of at least 1, not {value!r}")
-
-
-def check_isolation(verify: Verify) -> None:
-    if isinstance(verify, ssl.SSLContext):
-        raise ValueError("with isolation, the client's `verify` must be a path: a child cannot share an SSLContext")
 
 
 class Isolated:

@@ -2,7 +2,7 @@
 
 from ..._model.errors import FinalFailure
 from . import django_connections, sqlalchemy_connections
-from .usage import Resource, Usage, of_branch, running_steps, test_blocks
+from .usage import Usage, of_branch, running_steps, test_blocks
 
 
 def listen() -> None:
@@ -36,7 +36,10 @@ class WriteCheck:
         """Raises the driver's error if a transaction that the step has used is broken. Only `is_async` suspends."""
         for resource in dict.fromkeys([*self._usage.used, *of_branch()]):
             try:
-                if resource.is_open and await self._has_writes(resource, is_async):
+                if not resource.is_open:
+                    continue
+                answer = resource.has_writes_async(self._usage) if is_async else None
+                if await answer if answer else resource.has_writes(self._usage):
                     return FinalFailure(
                         f"the step {self._step!r} has returned inside a transaction with uncommitted writes, which a "
                         f"rollback or a crash would undo while later runs skip the step; {resource.advice}",
@@ -46,7 +49,3 @@ class WriteCheck:
                 if resource in self._usage.used:
                     raise
         return None
-
-    async def _has_writes(self, resource: Resource, is_async: bool) -> bool:
-        answer = resource.has_writes_async(self._usage) if is_async else None
-        return await answer if answer else resource.has_writes(self._usage)

@@ -29,7 +29,8 @@ async def resolve(attempt: Attempt, wait: Wait[T]) -> T:
         attempt.stop_if_halted()
         if not attempt.pending.is_abandoned(rival):
             raise wait.name_clash()
-    with wait.holding_name(), races.entering(attempt, wait.kind, wait.known_as) as racer:
+    with wait.holding_name():
+        attempt.order.waits.append(racer := OpenWait(wait.kind, wait.known_as))
         try:
             await _wait_until_over(attempt, wait, racer)
         except asyncio.CancelledError:
@@ -37,6 +38,8 @@ async def resolve(attempt: Attempt, wait: Wait[T]) -> T:
             if attempt.is_handlers_cancel(wait.scope):
                 wait.note_cancel()
             raise
+        finally:
+            attempt.order.waits.remove(racer)
         return wait.hand_over()
 
 
@@ -52,7 +55,8 @@ async def _wait_until_over(attempt: Attempt, wait: Wait[T], racer: OpenWait) -> 
     failures = await steps.due_failures_async(attempt, wait.scope)
     while not await in_turn(attempt, partial(wait.is_over, failures)):
         racer.is_pending = True
-        alarm = _due_waits(attempt).alarm_for(wait)
+        loop = asyncio.get_running_loop()
+        alarm = attempt.calls.due_waits.setdefault(loop, DueWaits(attempt, loop)).alarm_for(wait)
         await attempt.calls.wait_until_run_must_end(lambda: attempt.outcome is not None, alarm)
         if not alarm.done():
             attempt.pending.has_halted = True
@@ -61,13 +65,6 @@ async def _wait_until_over(attempt: Attempt, wait: Wait[T], racer: OpenWait) -> 
             raise attempt.leave()
     if wait.kind != "retry":  # The outcome of its step has a place of its own.
         await races.keep_place(attempt, racer)
-
-
-def _due_waits(attempt: Attempt) -> DueWaits:
-    loop = asyncio.get_running_loop()
-    due_waits: DueWaits = attempt.calls.due_waits.get(loop) or DueWaits(attempt, loop)
-    attempt.calls.due_waits[loop] = due_waits
-    return due_waits
 
 
 class DueWaits:

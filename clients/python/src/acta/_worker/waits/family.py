@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from itertools import chain
-from typing import Any, NamedTuple
+from typing import Any
 
 from ..._model.request import Listing
 from ..._model.workflow import ChildCounts, JobResult, LinkStatus
@@ -13,14 +13,6 @@ from .history import SEEN_PREFIX
 from .spawn_parts import in_callers_order
 
 
-class Covered(NamedTuple):
-    """What a wait has found out about its children."""
-
-    counts: ChildCounts
-    # The name of the note that records how they had ended, unless all had succeeded.
-    outcomes: str | None
-
-
 class Children:
     """The children that a wait has covered, all of which have finished.
 
@@ -28,39 +20,34 @@ class Children:
     `results`, and so decides for itself.
     """
 
-    def __init__(self, attempt: Attempt, covered: Covered) -> None:
-        self._counts, self._outcomes = covered
+    def __init__(self, attempt: Attempt, counts: ChildCounts, outcomes: str | None) -> None:
         self._attempt = attempt
+        self._counts = counts
+        # The name of the note that records how they had ended, unless all had succeeded.
+        self._outcomes = outcomes
 
     @property
     def counts(self) -> ChildCounts:
         """Their number by status."""
-        return look_at(self._attempt, self._counts)
+        attempt, counts = self._attempt, self._counts
+        # Note that the handler knows how these children have ended. A later run may skip the place, inside a step.
+        if counts.succeeded < counts.total and counts.total > attempt.history.seen_children:
+            attempt.history.seen_children = counts.total
+            if (note := f"{SEEN_PREFIX}{counts.total}") not in steps.read(attempt):
+                attempt.unsaved.notes[note] = True
+        return counts
 
     def results(self, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List their outputs and failures in the order in which they were spawned, a page at a time."""
-        return chain.from_iterable(children_pages(self._attempt, self.counts, self._outcomes, status))
+        return chain.from_iterable(self._pages(self.counts.total, status))
+
+    def _pages(self, total: int, status: LinkStatus | None) -> Iterator[list[JobResult]]:
+        if total:
+            pages = related_pages(self._attempt, "children", first=total, outcomes=self._outcomes, status=status)
+            yield from in_callers_order(steps.read(self._attempt), pages)
 
     def __repr__(self) -> str:
         return f"<Children of {self._attempt.id}: {self._counts}>"
-
-
-def look_at(attempt: Attempt, counts: ChildCounts) -> ChildCounts:
-    """Note that the handler knows how these children have ended. A later run may skip the place, inside a step."""
-    history = attempt.history
-    if counts.succeeded < counts.total and counts.total > history.seen_children:
-        history.seen_children = counts.total
-        if (note := f"{SEEN_PREFIX}{counts.total}") not in steps.read(attempt):
-            attempt.unsaved.notes[note] = True
-    return counts
-
-
-def children_pages(
-    attempt: Attempt, counts: ChildCounts, outcomes: str | None, status: LinkStatus | None
-) -> Iterator[list[JobResult]]:
-    if counts.total:
-        pages = related_pages(attempt, "children", first=counts.total, outcomes=outcomes, status=status)
-        yield from in_callers_order(steps.read(attempt), pages)
 
 
 def related_pages(attempt: Attempt, route: str, **selection: Any) -> Iterator[list[JobResult]]:

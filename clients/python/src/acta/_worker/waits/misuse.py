@@ -1,8 +1,7 @@
 """Ends the run at a wrong call of a step, a spawn or a wait. A handler that caught the error would skip that call."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from functools import wraps
 from typing import Any, ParamSpec, TypeVar, cast
 
@@ -13,14 +12,11 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class Guard:
+class Guard(AbstractContextManager["Guard"]):
     """Not a `contextmanager`, which cannot pass on an error that is a frozen dataclass."""
 
     def __init__(self, attempt: Attempt) -> None:
         self._attempt = attempt
-
-    def __enter__(self) -> None:
-        pass
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if isinstance(error, TypeError | ValueError) and not self._attempt.unsaved.is_failure(error):

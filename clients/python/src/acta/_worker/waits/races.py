@@ -2,9 +2,8 @@
 
 import asyncio
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent import futures
-from contextlib import contextmanager
 
 from ..._runtime.clock import monotonic
 from ..attempt import Attempt
@@ -15,16 +14,6 @@ from .late_calls import Lateness
 
 # How often a held call looks whether the run is ending.
 _TICK = 0.02
-
-
-@contextmanager
-def entering(attempt: Attempt, kind: str, wait_id: str) -> Iterator[OpenWait]:
-    wait = OpenWait(kind, wait_id)
-    attempt.order.waits.append(wait)
-    try:
-        yield wait
-    finally:
-        attempt.order.waits.remove(wait)
 
 
 def note_return(attempt: Attempt, call_id: str) -> None:

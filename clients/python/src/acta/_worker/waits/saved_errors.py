@@ -21,13 +21,14 @@ from ..._model.errors import (
 from ..._model.json import encode
 from ..outcome import failure
 from .saved_sets import plain_type
-from .step_values import class_name, freeze, thaw
+from .step_values import class_name, freeze, subclasses, thaw
 
 Saved = dict[str, Any]
 # Fails the job for good with a message, and returns the error to raise.
 Fail = Callable[[str], ActaError]
 
 _LANGUAGE = "python"
+_STAND_IN = "_acta_stands_in"
 _MAX_DEPTH = 6
 _MAX_VALUE_BYTES = 64 * 1024
 _MAX_ERROR_BYTES = 512 * 1024
@@ -139,7 +140,7 @@ class _Unpacker:
         if _message(error) == message:
             return error
         # Its text comes from something that could not be saved.
-        members = {"__module__": kind.__module__, "__str__": lambda _: message, "_acta_stands_in": True}
+        members = {"__module__": kind.__module__, "__str__": lambda _: message, _STAND_IN: True}
         return self._instance(type(kind.__name__, (kind,), members), saved)
 
     def _instance(self, kind: Any, saved: Saved) -> Any:
@@ -239,20 +240,12 @@ def _find_class(name: str, declared: list[type[BaseException]]) -> Any:
         return renamed[0]  # It has moved to another module.
     if "<locals>" in name:
         raise LookupError("a function defines the class anew in each call")
-    found = {kind for kind in _subclasses(BaseException) if class_name(kind) == name}
+    found = {kind for kind in subclasses(BaseException) if class_name(kind) == name and _STAND_IN not in vars(kind)}
     if len(found) > 1:  # A module that was reloaded has left its old classes behind.
         found = {kind for kind in found if _in_its_module(kind) is kind}
     if len(found) != 1:
         raise LookupError("it has not imported the class, or has several of that name")
     return found.pop()
-
-
-def _subclasses(kind: type) -> Iterator[type]:
-    children: list[type] = type.__subclasses__(kind)
-    for child in children:
-        if "_acta_stands_in" not in vars(child):
-            yield child
-            yield from _subclasses(child)
 
 
 def _in_its_module(kind: type) -> object:

@@ -1,7 +1,5 @@
 """Adds a claimed job's children. A spawn for one queue saves the Rust library's step, so either can resume the job."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from itertools import islice

@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, TypeVar
+from weakref import ref
 
 from ..._model.errors import ActaError, Cancelled, FinalFailure
 from ..._runtime.clock import monotonic
@@ -16,11 +17,13 @@ from .history import AWAITED_NOTE_PREFIX, AWAITED_PREFIX, FAILED_PREFIX, UNDONE_
 from .late_calls import Lateness
 from .open_name import OpenName
 from .retries import Retry, StepOptions
-from .step_replay import Replay
 from .step_try import GOES_ASYNC, Failed, Try
 from .unsaved import StepFailure
 
 T = TypeVar("T")
+
+# How much longer than twice its first time an abandoned step waits to be cancelled again.
+_ABANDON_PATIENCE = 5.0
 
 
 class StepCall(ABC):
@@ -176,9 +179,9 @@ class StepCall(ABC):
     async def _replay_result(self, saved_as: str) -> Any:
         if saved_as.startswith(AWAITED_PREFIX) and not self.is_async and self._can_go_async:
             return GOES_ASYNC
-        replay = self._replay()
+        self._note_replay()
         await self._before_replay()
-        await replay.take_turn()
+        await self._take_turn()
         try:
             return self._pass(saved_as)
         except Exception as error:  # Such as a class that has changed since.
@@ -189,13 +192,45 @@ class StepCall(ABC):
         if value.get("awaited") and not self.is_async and self._can_go_async:
             return GOES_ASYNC
         self._scope.undoable.pop(self._name, None)
-        return Failed(await self._replay().failure(self._name, value, self._options.errors))
+        self._note_replay()
+        self._history.reached.add(FAILED_PREFIX + self._slot.id)
+        if "abandonedAfter" in value:
+            await self._await_abandonment(value["abandonedAfter"] / 1000)
+        await self._take_turn()
+        error = saved_errors.rebuild(value, self._shown, self._options.errors, _job_failer(self._attempt))
+        self._attempt.unsaved.add(StepFailure(self._slot.id, self._name, self._scope, value, error, is_saved=True))
+        return Failed(error)
 
-    def _replay(self) -> Replay:
+    def _note_replay(self) -> None:
         self._is_replayed = True
         if self._slot.doubt:
             self._history.doubted.append((self._scope, self._name, self._slot))
-        return Replay(self._attempt, self._scope, self._slot, self.is_async, self._called_at)
+
+    async def _take_turn(self) -> None:
+        """Saved outcomes are handed out in the order in which an earlier run got them."""
+        attempt, history = self._attempt, self._history
+        await races.hold_overtaken(attempt, self._slot.id, self._called_at, self.is_async)
+        # A task may have a rival that has not begun yet.
+        may_race = history.has_overlapped or not history.is_owner
+        if self.is_async and (may_race or not history.is_next(self._scope, self._slot)):
+            position = self._slot.position
+            await attempt.order.hold(attempt.calls, math.inf if position is None else position)
+        self._note_reached()
+
+    async def _await_abandonment(self, seconds: float) -> None:
+        """Never return, so that the handler cancels the step as it did before."""
+        self._note_reached()
+        if self.is_async and await self._attempt.calls.ends_within(2 * seconds + _ABANDON_PATIENCE):
+            raise asyncio.CancelledError
+        message = (
+            f"an earlier run cancelled the step {self._shown!r} and went on without it, but this run waits for it; "
+            "to limit a step's time, use its `timeout` option"
+        )
+        raise steps.end_run(self._attempt, self._scope, FinalFailure(message, "step-abandoned"))
+
+    def _note_reached(self) -> None:
+        self._slot.is_reached = True
+        self._history.reached.add(self._slot.id)
 
     async def _prepare(self) -> None:
         """Before the first call of the function in this run."""
@@ -285,6 +320,17 @@ class StepCall(ABC):
 
 
 _NO_SLOT = Slot("", 0)
+
+
+def _job_failer(attempt: Attempt) -> Callable[[str], ActaError]:
+    """A rebuilt error keeps it, so it must not keep the attempt."""
+    held = ref(attempt)
+
+    def fail(message: str) -> ActaError:
+        error = FinalFailure(message, "unknown-error-class")
+        return steps.end_run(live, live.history.scope, error) if (live := held()) else error
+
+    return fail
 
 
 def _unwrap(outcome: Any) -> Any:

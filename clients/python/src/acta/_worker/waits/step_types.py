@@ -180,7 +180,7 @@ def _converted(copy: Any, facts: Facts, kinds: tuple[type, ...], items: Any) -> 
 
 
 def _named_tuple(name: str, fields: tuple[str, ...]) -> Any:
-    kind = registered(name) or _search(name, len(sys.modules))
+    kind = registered.get(name) or _search(name, len(sys.modules))
     return kind if getattr(kind, "_fields", None) == fields else _stand_in(name, fields)
 
 

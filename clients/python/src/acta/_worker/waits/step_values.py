@@ -5,7 +5,7 @@ Such a value becomes `{"acta.type": KIND, "value": ...}`. Plain JSON stays as it
 
 import base64
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -58,7 +58,7 @@ _SAVED_MODULES = {
 }
 
 # The class that was saved last under each name. A reloaded module or a function can define several with one name.
-_classes: dict[str, type] = {}
+registered: dict[str, type] = {}
 
 
 def freeze(value: Any, *, encrypts: bool = False) -> Any:
@@ -121,12 +121,8 @@ def class_name(kind: type) -> str:
 
 def register(kind: type) -> str:
     """Return the name under which to save a class."""
-    _classes[name := class_name(kind)] = kind
+    registered[name := class_name(kind)] = kind
     return name
-
-
-def registered(name: str) -> type | None:
-    return _classes.get(name)
 
 
 def _freeze_instance(value: object, state: Any) -> dict[str, Any]:
@@ -176,7 +172,7 @@ def _missing_field(class_name: str, field: str) -> ActaError:
 
 
 def class_named(name: str) -> Any:
-    return _classes.get(name) or _classes.setdefault(name, _find_class(name))
+    return registered.get(name) or registered.setdefault(name, _find_class(name))
 
 
 def _thaw_instance(name: str, state: Any) -> Any:
@@ -200,15 +196,19 @@ def _thaw_instance(name: str, state: Any) -> Any:
     return instance
 
 
-def _find_class(name: str) -> type:
-    """Search the classes that exist. Saved data never chooses a module to import, or code other than a data class's."""
-    pending: list[type] = [object]
+def subclasses(root: type) -> Iterator[type]:
+    pending = [root]
     while pending:
-        kind = pending.pop()
-        is_named = name.endswith(f":{kind.__qualname__}") and class_name(kind) == name
-        if is_named and (issubclass(kind, Enum | tuple) or is_model(kind) or dataclasses.is_dataclass(kind)):
-            return kind
+        yield (kind := pending.pop())
         # A class with several bases is visited through one of them.
         children: list[type] = type.__subclasses__(kind)
         pending.extend(child for child in children if child.__base__ is kind)
+
+
+def _find_class(name: str) -> type:
+    """Search the classes that exist. Saved data never chooses a module to import, or code other than a data class's."""
+    for kind in subclasses(object):
+        is_named = name.endswith(f":{kind.__qualname__}") and class_name(kind) == name
+        if is_named and (issubclass(kind, Enum | tuple) or is_model(kind) or dataclasses.is_dataclass(kind)):
+            return kind
     raise ActaError(f"a step was saved as {name}, which this worker has not imported; import it, or restart the job")

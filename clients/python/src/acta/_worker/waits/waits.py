@@ -32,7 +32,7 @@ from ..._runtime.clock import monotonic
 from ..._runtime.threads import current_runner
 from ..attempt import Attempt
 from . import commits, misuse, races, steps
-from .family import Covered
+from .family import Children
 from .history import CANCELLED_PREFIX, LOST_PREFIX, SEEN_PREFIX, short
 from .unsaved import StepFailure
 
@@ -278,7 +278,7 @@ class SignalWait(Wait[Any]):
         return {"signal": self._signal, "until": until}
 
 
-class ChildrenWait(Wait[Covered]):
+class ChildrenWait(Wait[Children]):
     def __init__(self, attempt: Attempt, step: str) -> None:
         super().__init__(attempt, step, "children")
         self._spawned = self._history.children
@@ -289,14 +289,14 @@ class ChildrenWait(Wait[Covered]):
             self._attempt.unsaved.notes[note] = True
         return super().is_over(failures)
 
-    def result(self) -> Covered:
+    def result(self) -> Children:
         counts = ChildCounts._parse(self._answer["children"])
         if counts.succeeded < counts.total:
             self._history.troubled_children = max(self._history.troubled_children, counts.total)
         outcomes = self._answer.get("outcomes") or {}
         if "value" in outcomes:  # A child may be restarted after the handler has acted on its failure.
             self._attempt.unsaved.notes[outcomes["name"]] = outcomes["value"]
-        return Covered(counts, outcomes.get("name"))
+        return Children(self._attempt, counts, outcomes.get("name"))
 
     def is_due(self) -> bool:
         self._asked_at = monotonic()
