@@ -77,6 +77,16 @@ def test_only_a_new_client_gets_a_new_ledger(ledger, tmp_path):
         assert_refused(call)
 
 
+def test_deleting_the_ledger_of_a_closed_client_logs_nothing(tmp_path, monkeypatch, caplog):
+    monkeypatch.setenv("ACTA_ORCHESTRATOR", BINARY)
+    with acta.Client(url := f"sqlite:{tmp_path / 'acta.db'}") as client:
+        client.queue("plain/q").enqueue()
+    process = private.private_server(url).current_run
+    (tmp_path / "acta.db").unlink()
+    eventually(lambda: process._stdout.closed)
+    assert (process.ending, caplog.messages) == ("exited with status 0", [])
+
+
 def test_a_worker_stops(ledger):
     url, delete = ledger
     queue, handled = acta.Client(url).queue("plain/q"), []

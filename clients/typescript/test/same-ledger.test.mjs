@@ -35,6 +35,7 @@ for (const isReplaced of [false, true]) {
     script.tell();
     await script.ended;
     assert.equal(script.stdout, "added\nother-ledger alone\nadded other-ledger\n");
+    if (!isReplaced) assert.doesNotMatch(script.stderr, /deleted|died/);
   });
 }
 
