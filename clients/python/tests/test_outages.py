@@ -17,6 +17,16 @@ def test_lost_responses_duplicate_nothing(queue, proxy, proxied):
     assert [(job.id, job.attempts, job.output) for job in queue.find()] == [(added.id, 1, 1)]
 
 
+def test_a_lost_response_does_not_change_what_an_enqueue_says(proxy, proxied):
+    def enqueue(**options):
+        proxy.drop = {"items"}
+        added = proxied.enqueue(key="k", unique=True, **options)
+        assert not proxy.drop
+        return added.created, added.replaced
+
+    assert [enqueue(), enqueue(), enqueue(on_duplicate="replace")] == [(True, False), (False, False), (False, True)]
+
+
 def test_retries_end(proxy):
     proxy.blocked = {"items", "claim"}
     queue = acta.Client(proxy.url, retry_for=0.05).queue("q")

@@ -114,3 +114,16 @@ test("after heartbeats have failed for a whole lease, no step starts without the
   assert.deepEqual([seen.name, state, raw.claimedBy], ["LeaseLostError", "claimed", "rival"]);
   assert.match(warnings.join(), /a heartbeat failed.*lost /);
 });
+
+test("a lost response does not change what an enqueue says", async (context) => {
+  const { name } = fixture(server).queue;
+  const enqueue = async (options) => {
+    const proxy = await startProxy(context, server, first("lose", "items"));
+    const { created, replaced } = await fixture(proxy, { queue: name }).queue.enqueue(1, { dedupKey: "k", ...options });
+    assert.equal(proxy.sent("items").length, 2);
+    return [created, replaced];
+  };
+  assert.deepEqual(await enqueue(), [true, false]);
+  assert.deepEqual(await enqueue(), [false, false]);
+  assert.deepEqual(await enqueue({ onDuplicate: "replace" }), [false, true]);
+});

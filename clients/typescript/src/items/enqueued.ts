@@ -49,7 +49,7 @@ export interface TransactionOptions extends CallOptions {
 
 /** A job in the ledger. */
 export interface Added<Result = unknown> extends JobRef<Result> {
-  /** False for a duplicate, and when a retry found that its first request had arrived. */
+  /** False for a duplicate, and when the `idempotencyKey` has been used before. */
   readonly created: boolean;
   /** True for a duplicate whose payload is not that of the existing job. */
   readonly payloadDiffers: boolean;

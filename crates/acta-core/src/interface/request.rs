@@ -82,6 +82,24 @@ impl RequestKey {
             || !store.records(self.record.kind.clone(), Some(self.record.key.clone())).await?.is_empty())
     }
 
+    /// Whether the first request with this key has created each of its `count` jobs, if a client has made the key. Every
+    /// request with such a key is a try of the same call.
+    pub async fn created_by_own_call(
+        &self,
+        store: &(impl Store + ?Sized),
+        queue: &Namespace,
+        count: usize,
+    ) -> Result<Option<Vec<bool>>> {
+        if self.timed.is_none() {
+            return Ok(None);
+        }
+        let mut records = store.key_records(queue.clone(), self.timed_keys().take(count).collect()).await?;
+        if records.iter().all(Option::is_none) {
+            records = store.key_records(queue.clone(), self.delivery_keys().take(count).collect()).await?;
+        }
+        Ok(Some(records.into_iter().map(|key| key.is_some_and(|key| key.state == KeyRecord::CREATED)).collect()))
+    }
+
     async fn first_timed(&self, store: &(impl Store + ?Sized), queue: &Namespace) -> Result<Option<KeyRecord>> {
         let Some(first) = self.timed_keys().next() else { return Ok(None) };
         Ok(if_found(store.key_records(queue.clone(), vec![first]).await)?.pop().flatten())

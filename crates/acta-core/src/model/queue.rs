@@ -45,6 +45,8 @@ pub struct KeyRecord {
 impl KeyRecord {
     /// The value of `digest` after a debounced job has released a while-live key.
     pub(crate) const RELEASED: i64 = 1;
+    /// The `state` of a request's key if that request has created the job, and not found it.
+    pub(crate) const CREATED: State = State::Ready;
 
     /// Whether the key is free again. The record then only tells which job held it last.
     pub fn is_released(&self) -> bool {

@@ -151,6 +151,9 @@ pub fn delivery_record(config: &QueueConfig, key: &Label, answer: &Delivered, no
     let mut record = answer.record(now)?;
     if is_request_key(key) {
         record.expires_at = Some(now.plus_ms(request_retention(config).as_millis()));
+        if matches!(answer, Delivered::Now { created: true, .. }) {
+            record.state = KeyRecord::CREATED;
+        }
     }
     Some(record)
 }

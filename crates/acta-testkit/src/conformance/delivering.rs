@@ -171,11 +171,12 @@ pub async fn request_is_added_once(fixture: Fixture) {
 
 /// The key that a client makes has the same guarantees, although a store may keep it in another way.
 pub async fn request_with_a_timed_key_is_added_once(fixture: Fixture) {
-    let request = async |content, jobs| {
+    let key = |content| {
         let (key, now) = ("caller acta-0194a1b2c3d4-0123456789abcdef0123", Fixture::at(fixture.clock_at()));
-        let key = RequestKey::new(&namespace(Q), key, content, now)?;
-        fixture.store.add_request(JobBatch::new(namespace(Q), jobs), key).await
+        RequestKey::new(&namespace(Q), key, content, now).unwrap()
     };
+    let request =
+        async |content, jobs| fixture.store.add_request(JobBatch::new(namespace(Q), jobs), key(content)).await;
     let refused = request("wrong", vec![new_job(), spec! { max_attempts: Some(0), ..new_job() }]).await;
     assert!(matches!(refused, Err(Error::At { index: 1, .. })), "{refused:?}");
 
@@ -185,6 +186,8 @@ pub async fn request_with_a_timed_key_is_added_once(fixture: Fixture) {
     let refused = request("other", vec![new_job()]).await.unwrap_err();
     assert_eq!(refused, Error::conflict("this Idempotency-Key was used for a different request; use a new key"));
     assert_eq!(fixture.all(Q).await.len(), 11);
+    let created = key("one").created_by_own_call(&*fixture.store, &namespace(Q), 3).await.unwrap();
+    assert_eq!(created, Some(vec![true, false, true]));
 
     fixture.pass(DAY - 1);
     assert_eq!(request("one", jobs()).await.unwrap(), again);

@@ -18,7 +18,7 @@ _JOB_QUEUE_STATUSES = ("queued", "completed", "failed")
 
 @dataclass(frozen=True)
 class Added:
-    """`created` is false for a duplicate, and when a retry found that its first request had arrived.
+    """`created` is false for a duplicate, and when the `idempotency_key` has been used before.
 
     `payload_differs` is true for a duplicate whose payload is not that of the existing item, which is kept.
     `replaced` is true if, with `on_duplicate="replace"`, the existing item got this payload.

@@ -52,7 +52,7 @@ impl AddRequest {
 pub struct Added {
     /// Its id, or that of the job which existed.
     pub id: JobId,
-    /// False if the item existed, by its deduplication key or the request's idempotency key.
+    /// False if the item existed, by its deduplication key or an idempotency key that the application has chosen.
     pub created: bool,
     /// Absent in the answer to a repeated request.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -137,12 +137,12 @@ impl Queue {
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
         let mut batch = JobBatch::new(self.namespace.clone(), jobs).shared(is_shared).only_if(only_if);
         batch.carried = self.ledger.pick_up_claim(&batch).await;
-        let mut items: Vec<Added> = match request_key {
+        let (mut items, is_own_doing): (Vec<Added>, _) = match request_key {
             Some(key) => self.add_once(batch, &keys, key).await?,
-            None => store.add(batch).await?.into_iter().map(Into::into).collect(),
+            None => (store.add(batch).await?.into_iter().map(Into::into).collect(), true),
         };
         for (item, _) in items.iter_mut().zip(replacing).filter(|(_, replaces)| *replaces) {
-            (item.replaced, item.payload_differs) = (!item.created && item.state.is_some(), false);
+            (item.replaced, item.payload_differs) = (!item.created && is_own_doing, false);
         }
         let mut warnings = Vec::from_iter(keyless_warning(&config, keys.iter().filter(|key| key.is_none()).count()));
         warnings.extend(unreadable);
@@ -163,8 +163,9 @@ impl Queue {
         key.was_accepted(&**self.ledger.store(), &self.namespace).await
     }
 
-    /// `unique` has the key under which each job is deduplicated, if any.
-    async fn add_once(&self, batch: JobBatch, unique: &[Option<Label>], key: RequestKey) -> Result<Vec<Added>> {
+    /// `unique` has the key under which each job is deduplicated, if any. Also returns whether the answers are the
+    /// doing of this call, in this try or an earlier one.
+    async fn add_once(&self, batch: JobBatch, unique: &[Option<Label>], key: RequestKey) -> Result<(Vec<Added>, bool)> {
         let store = self.ledger.store();
         let unique: Vec<_> = batch
             .jobs
@@ -172,8 +173,13 @@ impl Queue {
             .zip(unique)
             .map(|(job, key)| Some((key.as_ref()?, acta_core::value::digest(&job.payload))))
             .collect();
-        let delivered = store.add_request(batch, key).await?;
+        let delivered = store.add_request(batch, key.clone()).await?;
         let mut items: Vec<Added> = delivered.into_iter().map(added).collect::<Result<_>>()?;
+        let mut is_own_doing = !items.iter().any(Added::is_repeat);
+        if !is_own_doing && let Some(created) = key.created_by_own_call(&**store, &self.namespace, items.len()).await? {
+            items.iter_mut().zip(created).for_each(|(item, created)| item.created = created);
+            is_own_doing = true;
+        }
         let existing = items.iter_mut().zip(unique).filter(|(item, _)| !item.created);
         let (keys, existing): (Vec<_>, Vec<_>) =
             existing.filter_map(|(item, unique)| unique.map(|(key, digest)| (key.clone(), (item, digest)))).unzip();
@@ -183,7 +189,7 @@ impl Queue {
                 item.payload_differs = owner.is_some_and(|owner| owner.id == item.id && owner.digest != digest);
             }
         }
-        Ok(items)
+        Ok((items, is_own_doing))
     }
 
     async fn key_warnings(&self, config: &QueueConfig, keys: &[Option<Label>], items: &[Added]) -> Result<Vec<String>> {

@@ -80,7 +80,7 @@ BEGIN
     RETURN added;
 END $$;
 
--- Stores the delivery key of each job that a request has added.
+-- Stores the delivery key of each job that a request has added, and whether it is new (acta-core: KeyRecord::CREATED).
 CREATE OR REPLACE FUNCTION acta._keep_request_keys(space acta.namespaces, delivery_keys text[], added acta.added[],
                                                    contents bigint[], now_ms bigint) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -88,10 +88,12 @@ DECLARE
     stored integer;
 BEGIN
     INSERT INTO acta.keys AS k (ns, key, id, digest, state, expires_at)
-    SELECT space.ns, d.key, d.id, d.content, {SUCCEEDED}, least({MAX_TIME}, now_ms + greatest(
-        coalesce(acta._span_of(space.policy ->> 'keyRetention'), {REQUEST_RETENTION}), {MIN_REQUEST_RETENTION}))
+    SELECT space.ns, d.key, d.id, d.content, CASE WHEN d.created THEN {READY} ELSE {SUCCEEDED} END,
+           least({MAX_TIME}, now_ms + greatest(
+               coalesce(acta._span_of(space.policy ->> 'keyRetention'), {REQUEST_RETENTION}), {MIN_REQUEST_RETENTION}))
     FROM unnest(delivery_keys, contents, added) d (key, content) ORDER BY d.key COLLATE "C"
-    ON CONFLICT (ns, key) DO UPDATE SET id = excluded.id, digest = excluded.digest, expires_at = excluded.expires_at
+    ON CONFLICT (ns, key) DO UPDATE
+    SET id = excluded.id, digest = excluded.digest, state = excluded.state, expires_at = excluded.expires_at
     WHERE k.expires_at <= now_ms;
     GET DIAGNOSTICS stored = ROW_COUNT;
     IF stored < cardinality(added) THEN

@@ -1,0 +1,1 @@
+-- Only functions change: a request's key records whether the request has created its job.
