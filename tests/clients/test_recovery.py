@@ -59,6 +59,25 @@ def test_a_replacement_runs_a_killed_workers_job_at_no_cost(stage, language):
     eventually(lambda: lost_workers(stage) == 2)
 
 
+@pytest.mark.parametrize("language", PLAYERS)
+def test_a_replacement_runs_the_job_of_a_claim_that_was_unanswered_at_a_shutdown(stack, stage, language):
+    gateway = stack.enter_context(closing(Proxy(stage.server.url)))
+
+    def cut_off_at_the_job(exchange):
+        if exchange.operation == "claim" and job.id in exchange.response.text:
+            gateway.blocked = {"claim", "settle", "heartbeat"}
+        return bool(gateway.blocked)
+
+    job = stage.queue.enqueue(name="echo", lease=LONG_LEASE)
+    gateway.drops = cut_off_at_the_job
+    worker = stage.start(language, "work", url=gateway.url, concurrency=1, grace=0)
+    eventually(lambda: gateway.blocked)
+    worker.terminate()
+    worker.wait(TIMEOUT)
+    stage.start(language, "work", url=stage.url, concurrency=1)
+    assert (stage.ended(job).state, stage.endings(job)) == ("succeeded", ["worker-lost"])
+
+
 @pytest.mark.parametrize(
     ("language", "sibling"),
     [("python", "typescript"), ("typescript", "program"), ("program", "rust"), ("rust", "python"), ("rust", "rust")],

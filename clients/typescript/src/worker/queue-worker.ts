@@ -130,6 +130,10 @@ export class QueueWorker {
     await this.leases.renew([], { retry: sendOptions.retry }, sendOptions.scope);
   }
 
+  get hasUnansweredClaim(): boolean {
+    return this.#claims.unanswered.size > 0;
+  }
+
   reportUnsettled(): void {
     const { held } = this.leases;
     for (const attempt of held) logOutcome(this.link, attempt);

@@ -112,6 +112,11 @@ export class QueueWorkers {
     return this.all.flatMap(({ leases }) => [...leases.held]);
   }
 
+  /** A claim without an answer may have taken jobs too. */
+  get mayHoldJobs(): boolean {
+    return this.held.length > 0 || this.#claims.unanswered.size > 0 || this.all.some((each) => each.hasUnansweredClaim);
+  }
+
   /** False while the worker holds a job of another queue that is suspected of crashing workers. */
   mayClaim(queueWorker: QueueWorker): boolean {
     return this.all.every((other) => other === queueWorker || !other.leases.hasSuspect);

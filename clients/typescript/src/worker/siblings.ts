@@ -41,7 +41,7 @@ export class Siblings {
     this.#watchLater();
   }
 
-  /** A worker that leaves jobs behind keeps its signs until the process ends. They then tell the next worker. */
+  /** A worker that may leave jobs behind keeps its signs until the process ends. They then tell the next worker. */
   leave(leavesJobs: boolean): void {
     clearTimeout(this.#timer);
     for (const id of this.#reported.keys()) this.#signs?.takeDown(id);

@@ -274,7 +274,7 @@ export class Worker {
       if (hasReceivedSignal()) await Promise.all([standby.close(), siblings.looked]);
       this.#current = undefined;
       forgetExit();
-      siblings.leave(queueWorkers.held.length > 0);
+      siblings.leave(queueWorkers.mayHoldJobs);
       forgetAbort?.();
       return forgetSignals?.(pool.jobsAtStop);
     });

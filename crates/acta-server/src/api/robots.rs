@@ -462,8 +462,8 @@ async fn settle(
         }
         Some(mut next) => {
             let robot = next.robot.take().map_or(Ok(robot), |robot| caller.robot(robot))?;
-            let (results, outcome) =
-                polls::settle_and_claim(&app, &queue, settlements, &next.into_claim(&claims, robot, headers)?).await?;
+            let next = next.into_claim(&claims, robot, headers)?;
+            let (results, outcome) = polls::settle_and_claim(&app, &caller, &queue, settlements, &next).await?;
             (results, Some(items(&queue, outcome)))
         }
         None => (claims.settle(settlements).await?, None),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use acta::internal::CallerOps;
 use acta::ops::{ClaimRequest, Claims, Ride};
 use acta_core::interface::{
     ClaimOutcome, Claimant, EmptyClaim, EmptyReason, NextOutlook, Outcome, Outlook, SettleAnswer, Settlement,
@@ -89,7 +90,7 @@ impl<'a> Poll<'a> {
         let mut fault = None::<acta_core::Error>;
         for index in indexes {
             let (queue, claim) = &self.asked[index];
-            match exchange(self.app, queue, Vec::new(), claim, explains).await? {
+            match exchange(self.app, self.caller, queue, Vec::new(), claim, explains).await? {
                 Ok((_, ClaimOutcome::Nothing(reason))) => empties[index] = Empty::Claimed(reason),
                 Ok((_, outcome)) => {
                     fault.inspect(|error| tracing::warn!(%error, "a claim has passed over a queue"));
@@ -107,7 +108,7 @@ impl<'a> Poll<'a> {
         self.caller.check_current(self.app).await?;
         let (queue, mut claim) = self.asked[0].clone();
         claim.ride = Some(Arc::new(ride));
-        Ok(exchange(self.app, &queue, Vec::new(), &claim, false).await??.1)
+        Ok(exchange(self.app, self.caller, &queue, Vec::new(), &claim, false).await??.1)
     }
 
     /// One attempt of a waiting poll, given the versions of its queues. If its only queue may have got jobs since the
@@ -145,6 +146,7 @@ pub(crate) type Exchanged = (Vec<Result<SettleAnswer>>, ClaimOutcome);
 /// The inner error is the ledger's.
 pub(super) async fn exchange(
     app: &App,
+    caller: &Caller,
     queue: &Namespace,
     settlements: Vec<Settlement>,
     asked: &ClaimRequest,
@@ -158,11 +160,12 @@ pub(super) async fn exchange(
     if version.is_some() {
         app.polls.note_key(asked);
     }
+    let (ledger, caller) = (app.ledger.clone(), caller.clone());
     tokio::spawn(async move {
         let result = claims.settle_and_claim(settlements, &claim).await;
         drop(claiming);
-        if let (Err(Ok((_, ClaimOutcome::Claimed(jobs)))), None) = (sender.send(result), claim.idempotency_key) {
-            release(&claims, jobs).await;
+        if let Err(Ok((_, ClaimOutcome::Claimed(jobs)))) = sender.send(result) {
+            Box::pin(give_back(CallerOps::new(ledger, caller.rights()), &claims, &claim, jobs)).await;
         }
     });
     let exchanged = receiver.await.map_err(Problem::internal)?;
@@ -172,7 +175,9 @@ pub(super) async fn exchange(
     Ok(exchanged)
 }
 
-async fn release(claims: &Claims, jobs: Vec<Job>) {
+/// Follows a claim whose client has disconnected. If it has an idempotency key, a repeated request may be receiving
+/// its jobs at this moment, unless the worker is dead.
+async fn give_back(ops: CallerOps<'_>, claims: &Claims, claim: &ClaimRequest, jobs: Vec<Job>) {
     static FAILURES: Recurring =
         Recurring::new("could not release the jobs of a disconnected client; their leases will expire");
     let release = |job: Job| Settlement {
@@ -180,7 +185,12 @@ async fn release(claims: &Claims, jobs: Vec<Job>) {
         claimant: Claimant::fence(job.standing.fence),
         outcome: Outcome::Release,
     };
-    if let Err(error) = claims.settle(jobs.into_iter().map(release).collect()).await {
+    let given_back = match (&claim.idempotency_key, claim.holder) {
+        (None, _) => claims.settle(jobs.into_iter().map(release).collect()).await.map(drop),
+        (Some(_), Some(worker)) => ops.take_back_if_dead(worker).await,
+        (Some(_), None) => Ok(()),
+    };
+    if let Err(error) = given_back {
         FAILURES.warn(&error);
     }
 }

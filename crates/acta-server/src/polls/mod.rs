@@ -86,13 +86,13 @@ pub(crate) async fn claim(
     Ok(explained.map_err(|empties| wanted.into_iter().map(|index| (index, empties[index].reason())).collect()))
 }
 
-/// Settles and claims in one write. If the client disconnects meanwhile, the claimed jobs are released, unless the
-/// request has an idempotency key: a repeated request may be receiving them at that moment.
+/// Settles and claims in one write.
 pub(crate) async fn settle_and_claim(
     app: &App,
+    caller: &Caller,
     queue: &Namespace,
     settlements: Vec<Settlement>,
     claim: &ClaimRequest,
 ) -> Result<Exchanged, Problem> {
-    Ok(exchange(app, queue, settlements, claim, false).await??)
+    Ok(exchange(app, caller, queue, settlements, claim, false).await??)
 }

@@ -379,7 +379,7 @@ class QueueWorker:
             self.renew([])
         except (ActaError, RuntimeError) as error:  # A closed client raises RuntimeError.
             logger.debug("could not sign off: %s", error)
-        self.life.leave(leaves_jobs=bool(self._attempts))
+        self.life.leave(leaves_jobs=bool(self._attempts or self._unanswered))
         if self._attempts:
             logger.warning("%d unsettled items will run again when their leases expire", len(self._attempts))
 

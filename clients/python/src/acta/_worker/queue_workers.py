@@ -73,6 +73,7 @@ class QueueWorkers:
         """Close the queue workers in parallel, on other threads, because each may have to wait for a silent server."""
         if self.owner.forked:
             return
+        self._first.life.leaves_jobs |= bool(self._unanswered)
         if not (_run_until(deadline, [each.close for each in self.queues]) and _run_until(deadline, [self._recover])):
             logger.warning("the server does not answer; any unsettled items will run again when their leases expire")
 

@@ -25,7 +25,7 @@ _HEAD_START = 0.5
 _REPORT_TIMEOUT = 10.0
 _MAX_PER_REPORT = 1000
 
-# The signs of workers that have left jobs behind. They stay until the process ends, and then tell the next worker.
+# The signs of workers that may have left jobs behind. They stay until the process ends, and then tell the next worker.
 _kept: list[Signs] = []
 
 
@@ -40,7 +40,7 @@ class Life:
         self._http = http
         self._lock = threading.Lock()
         self._members = 0
-        self._leaves_jobs = False
+        self.leaves_jobs = False
         self._signs: Signs | None = None
         self._has_answer = False
         self._first_look = threading.Lock()
@@ -89,14 +89,14 @@ class Life:
     def leave(self, leaves_jobs: bool) -> None:
         with self._lock:
             self._members -= 1
-            self._leaves_jobs |= leaves_jobs
+            self.leaves_jobs |= leaves_jobs
             if self._members > 0:
                 return
         self._has_ended.set()
         if signs := self._signs:
             for worker in list(self._reported):
                 signs.take_down(worker)
-            if self._leaves_jobs:
+            if self.leaves_jobs:
                 _kept.append(signs)
             else:
                 signs.close(self.id)

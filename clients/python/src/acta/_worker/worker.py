@@ -260,7 +260,7 @@ class Worker:
         returns within `grace` plus 8 seconds, even if the server is silent. An idle worker stops at once.
 
         If a claim is unanswered, the worker repeats it once and releases its items, as a loop does. If that fails too,
-        they return when their leases expire.
+        they return as after a crash.
 
         Ctrl+C, Ctrl+Break and SIGTERM have the same effect. A system failure after such a signal uses no attempt,
         because the signal may also have ended a program that the job runs, as under systemd.

@@ -191,6 +191,8 @@ pub struct Worker {
     room: usize,
     /// There may be something to claim.
     may_have_work: bool,
+    /// A claim has ended without an answer, and may have taken jobs.
+    has_lost_claim: bool,
     /// The last claim was empty and asked for an immediate retry.
     is_work_due: bool,
     /// The time of the next fallback poll.
@@ -217,6 +219,7 @@ impl Worker {
             last_flight: 0,
             room: usize::MAX,
             may_have_work: true,
+            has_lost_claim: false,
             is_work_due: false,
             poll_at_ms: 0,
             outage: Retry::of_outage(),
@@ -293,9 +296,14 @@ impl Worker {
         self.held.len()
     }
 
-    /// Whether it holds any job, running or with a result to settle.
+    /// Whether the ledger may have jobs under this worker's id, including those of claims without an answer.
     #[doc(hidden)]
-    pub fn holds_jobs(&self) -> bool {
+    pub fn may_hold_jobs(&self) -> bool {
+        self.holds_jobs() || self.has_lost_claim || self.flights.values().any(|flight| flight.wanted > 0)
+    }
+
+    /// Whether it holds any job, running or with a result to settle.
+    fn holds_jobs(&self) -> bool {
         !self.held.is_empty()
             || !self.pending.is_empty()
             || self.flights.values().any(|flight| !flight.settlements.is_empty())

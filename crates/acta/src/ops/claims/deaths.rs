@@ -67,18 +67,29 @@ impl CallerOps<'_> {
         self.take_back(&dead.into_iter().map(|id| (id, self.listed_id(&id.label()))).collect()).await
     }
 
+    /// Follows a claim whose answer has not reached its worker. That may have been reported dead before the commit.
+    #[doc(hidden)]
+    pub async fn take_back_if_dead(&self, worker: HolderId) -> Result<()> {
+        let listed_id = self.listed_id(&worker.label());
+        if DEATHS.get(&self.ledger, listed_id.as_str()).await?.is_some() {
+            self.take_back(&[(worker, listed_id)].into()).await?;
+        }
+        Ok(())
+    }
+
     /// `dead` has the id under which each worker is listed.
     async fn take_back(&self, dead: &BTreeMap<HolderId, Label>) -> Result<usize> {
+        // The record comes first, so that a claim which commits too late for the search finds it.
+        let until = self.ledger.clock().now().plus_ms(WORKER_LOST.as_millis());
+        for id in dead.values() {
+            DEATHS.put(&self.ledger, id.as_str(), None, &(), until).await?;
+        }
         let mut taken = 0;
         for (queue, jobs) in self.held_by(dead).await? {
             for part in jobs.chunks(BATCH) {
                 let results = self.ledger.jobs().amend(&queue, part.to_vec()).await?;
                 taken += results.into_iter().flatten().filter(|job| job.changed).count();
             }
-        }
-        let until = self.ledger.clock().now().plus_ms(WORKER_LOST.as_millis());
-        for id in dead.values() {
-            DEATHS.put(&self.ledger, id.as_str(), None, &(), until).await?;
         }
         if taken > 0 {
             tracing::info!(jobs = taken, "took back the jobs of a dead worker");

@@ -230,7 +230,7 @@ impl WorkerLoop {
             // it have joined it.
             let answered = std::mem::take(&mut self.answered);
             self.set_asked(&answered, true);
-            life.holds_jobs = self.worker.holds_jobs() || leaves_jobs(&actions);
+            life.holds_jobs = self.worker.may_hold_jobs() || leaves_jobs(&actions);
             for action in actions {
                 if matches!(action, Action::End) {
                     self.await_director().await;

@@ -89,6 +89,28 @@ fn the_step_of_a_locked_job_holds_up_no_other_step() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
+fn the_reports_on_a_locked_job_keep_their_order() {
+    let fixture = Fixture::on("postgres");
+    let server = Served::start(&fixture, &[]);
+    let [locked, free] = [server.add(), server.add()];
+    server.ok("POST Q/claim", r#"{"robot": "r", "count": 2}"#);
+    let report = |id: &str, text: &str| {
+        let body = json!({ "robot": "r", "fence": 1, "text": text }).to_string();
+        assert!(server.send(&format!("POST /jobs/{id}/progress"), &[], &body).status < 300);
+    };
+    std::thread::scope(|scope| {
+        let open = keep_open(&fixture, "SELECT job FROM acta.standing ORDER BY job LIMIT 1 FOR UPDATE");
+        scope.spawn(|| report(&locked, "first"));
+        until_blocked(&fixture);
+        scope.spawn(|| report(&locked, "second"));
+        report(&free, "other");
+        drop(open);
+    });
+    assert_eq!(server.ok(&format!("GET /jobs/{locked}"), "")["progress"], "second");
+}
+
+#[test]
 #[ignore = "slow, and needs PostgreSQL; runs in ./test full"]
 fn a_bulk_action_that_stops_part_of_the_way_fails_and_can_be_repeated() {
     let fixture = Fixture::on("postgres");

@@ -1,8 +1,11 @@
 //! An add that carries the claim of a waiting poll.
 
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::{Scope, ScopedJoinHandle, scope};
 
+use acta_testkit::postgres::sql;
 use serde_json::{Value, json};
 
 use super::Served;
@@ -24,10 +27,20 @@ fn count(server: &Served, metric: &str) -> u64 {
 
 /// Starts a poll for jobs named `a`, and returns once it has looked at the queue.
 fn poll<'s>(scope: &'s Scope<'s, '_>, server: &'s Served, key: &str, wait: &str) -> ScopedJoinHandle<'s, Value> {
-    let (key, body) = (key.to_owned(), json!({ "robot": "r", "names": ["a"], "wait": wait }).to_string());
+    send_poll(scope, server, "POST Q/claim", key, &json!({ "robot": "r", "names": ["a"], "wait": wait }))
+}
+
+fn send_poll<'s>(
+    scope: &'s Scope<'s, '_>,
+    server: &'s Served,
+    route: &'static str,
+    key: &str,
+    body: &Value,
+) -> ScopedJoinHandle<'s, Value> {
+    let (key, body) = (key.to_owned(), body.to_string());
     let looks = || ["claim", "outlooks"].map(|verb| count(server, &format!(r#"acta_calls_total{{verb="{verb}"}}"#)));
     let before = looks();
-    let poll = scope.spawn(move || server.send("POST Q/claim", &[("idempotency-key", &key)], &body).json);
+    let poll = scope.spawn(move || server.send(route, &[("idempotency-key", &key)], &body).json);
     until("the poll has looked", || looks() != before);
     poll
 }
@@ -105,6 +118,46 @@ fn a_refused_add_leaves_the_poll_waiting() {
 }
 
 #[test]
+fn a_job_with_a_lane_and_a_poll_on_several_queues_get_a_claim_of_their_own() {
+    let fixture = Fixture::on("sqlite");
+    let server = Served::start(&fixture, &[]);
+    let claims = || count(&server, r#"acta_calls_total{verb="claim"}"#);
+    for (queues, job) in [(&["transactions/t"][..], json!({ "lane": "l" })), (&["transactions/t", "jobs/b"], json!({}))]
+    {
+        let queues: Vec<_> = queues.iter().map(|queue| json!({ "queue": queue })).collect();
+        let body = json!({ "robot": "r", "queues": queues, "wait": "30s" });
+        scope(|scope| {
+            let (waiting, before) = (send_poll(scope, &server, "POST /claim", &new_key(), &body), claims());
+            let added = add(&server, &[], &json!([job]));
+            assert_eq!(waiting.join().unwrap()["items"][0]["id"], added[0]["id"]);
+            assert!(claims() > before, "{body}");
+        });
+    }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_claim_that_fails_does_not_fail_the_add() {
+    for provider in DATABASES {
+        let fixture = Fixture::on(provider);
+        let server = Served::start(&fixture, &[]);
+        add(&server, &[], &json!([{ "name": "b" }]));
+        if let Some(url) = fixture.database_url() {
+            sql(&url, "ALTER TABLE acta.standing ADD CHECK (fence = 0)").unwrap();
+        } else {
+            let trigger = "CREATE TRIGGER no_claims BEFORE UPDATE ON acta_standing BEGIN SELECT RAISE(ABORT, ''); END";
+            rusqlite::Connection::open(fixture.path().join("root/acta.db")).unwrap().execute_batch(trigger).unwrap();
+        }
+        scope(|scope| {
+            let waiting = poll(scope, &server, "poll", "30s");
+            assert_eq!(add(&server, &[], &json!([{ "name": "a" }]))[0]["created"], true);
+            assert!(waiting.join().unwrap()["detail"].is_string(), "{provider}");
+        });
+        assert_eq!(server.ok("GET Q", "")["states"]["ready"], 2, "{provider}");
+    }
+}
+
+#[test]
 #[ignore = "needs PostgreSQL"]
 fn a_lock_holds_up_only_the_add_or_the_claim_that_needs_it() {
     let fixture = Fixture::on("postgres");
@@ -128,5 +181,30 @@ fn a_lock_holds_up_only_the_add_or_the_claim_that_needs_it() {
         let added = add(&server, &[], &json!([{ "name": "a" }]));
         drop(open);
         assert_eq!(waiting.join().unwrap()["items"][0]["id"], added[0]["id"]);
+    });
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_claim_that_commits_after_its_workers_death_is_taken_back() {
+    const WORKER: &str = "0123456789abc";
+    let fixture = Fixture::on("postgres");
+    let server = Served::start(&fixture, &[]);
+    fixture.ok("limits set all --queue transactions/t --concurrency 9");
+    server.add();
+    let open = keep_open(&fixture, "SELECT count(*) FROM acta.claim('transactions/t', 'sql', names => '{none}')");
+    let (address, body) = (server.url.trim_start_matches("http://"), r#"{"robot": "r"}"#);
+    let mut client = TcpStream::connect(address).unwrap();
+    let headers =
+        format!("host: {address}\r\nidempotency-key: k\r\nacta-worker: {WORKER}\r\ncontent-type: application/json");
+    let request = "POST /queues/transactions/t/claim HTTP/1.1";
+    write!(client, "{request}\r\n{headers}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+    until_blocked(&fixture);
+    drop(client);
+    assert_eq!(server.ok("POST /workers/deaths", &json!({ "workers": [WORKER] }).to_string())["count"], 0);
+    drop(open);
+    until("the job is taken back", || {
+        let job = &fixture.jobs()[0].job.standing;
+        job.fence == 1 && !job.state.is_held()
     });
 }
