@@ -46,6 +46,8 @@ ensure_windows_node() {
 # Needs ensure_python_client. Arguments go to pytest.
 test_windows() {
     ensure_wine
+    ensure_postgres
+    build_workspace
     cargo build --locked --target $windows_target --package orchestrator
     ensure_typescript_client
     ensure_windows_python
@@ -57,6 +59,7 @@ test_windows() {
     wine wineboot >/dev/null 2>&1
     # Wine 8 poses as Windows 7, on which Node.js refuses to start.
     wine winecfg -v win10 >/dev/null 2>&1
-    ACTA_TEST_ORCHESTRATOR=$(realpath "${CARGO_TARGET_DIR:-target}/$windows_target/debug/orchestrator.exe") \
+    ACTA_TEST_LINUX_ORCHESTRATOR=$target/debug/orchestrator \
+        ACTA_TEST_ORCHESTRATOR=$(realpath "${CARGO_TARGET_DIR:-target}/$windows_target/debug/orchestrator.exe") \
         "${python_client:?}/bin/python" -m pytest --quiet tests/windows "$@"
 }

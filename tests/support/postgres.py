@@ -1,7 +1,6 @@
 """A private PostgreSQL server, and SQL on either kind of application database."""
 
 import os
-import pwd
 import shutil
 import signal
 import sqlite3
@@ -43,6 +42,8 @@ def data_folder():
     has_room = os.path.isdir("/dev/shm") and shutil.disk_usage("/dev/shm").free > 2e9
     folder, owner = tempfile.mkdtemp(prefix="acta-postgres-", dir="/dev/shm" if has_room else None), None
     if os.getuid() == 0:
+        import pwd  # Windows has none.
+
         users = {user.pw_name: user.pw_uid for user in pwd.getpwall()}
         owner = users.get("postgres") or users["nobody"]
         shutil.chown(folder, owner)

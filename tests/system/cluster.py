@@ -6,7 +6,7 @@ import subprocess
 from contextlib import ExitStack, nullcontext
 from pathlib import Path
 
-from support import DEADLINE_S, ENVIRONMENT, Server, spawn, wait_for
+from support import DEADLINE_S, ENVIRONMENT, Server, servers_of, spawn, wait_for
 from support.postgres import Postgres, sql
 
 from .api import Api
@@ -55,8 +55,15 @@ class Cluster:
     def named(self, *roles):
         return [name for name in self.names() if name.split("-")[0] in roles]
 
+    def pid_of(self, name):
+        """The id that the process itself knows."""
+        return self.processes[name].pid
+
     def name_of(self, pid):
-        return next((name for name, process in self.processes.items() if process.pid == int(pid)), None)
+        return next((name for name in self.processes if self.pid_of(name) == int(pid)), None)
+
+    def private_servers(self, name):
+        return servers_of(self.processes[name].pid)
 
     def server_environment(self, _name):
         return self.environment
@@ -93,15 +100,18 @@ class Cluster:
     def is_up(self, name):
         assert self.processes[name].poll() is None, f"{name} exited: {self.logs[name].read_text()}"
         if name in self.named("library", "client"):
-            return any(worker["pid"] == self.processes[name].pid for worker in self.api.call("/workers")["items"])
+            return any(worker["pid"] == self.pid_of(name) for worker in self.api.call("/workers")["items"])
         return name not in self.named("relay") or "relaying" in self.logs[name].read_text()
 
     def stop(self, *names, how=signal.SIGKILL):
         for name in names:
             if how == signal.SIGTERM:
-                record(self.folder, "terminated", pid=self.processes[name].pid)
-            self.processes[name].send_signal(how)
+                record(self.folder, "terminated", pid=self.pid_of(name))
+            self.send(name, how)
         self.join(*names, expected=-how if how == signal.SIGKILL else 0)
+
+    def send(self, name, how):
+        self.processes[name].send_signal(how)
 
     def join(self, *names, expected=0):
         for name in names:

@@ -5,7 +5,7 @@ import random
 import signal
 import time
 
-from support import servers_of, wait_for
+from support import wait_for
 from support.postgres import sql
 
 from .history import read, record
@@ -73,17 +73,16 @@ def kill(cluster, victim, _work):
 
 def kill_server(cluster, victim, _work):
     """Kills a client's private server, which the client has to replace."""
-    for server in wait_for("a private server", lambda: servers_of(cluster.processes[victim].pid)):
+    for server in wait_for("a private server", lambda: cluster.private_servers(victim)):
         os.kill(server, signal.SIGKILL)
 
 
 def freeze_server(cluster, victim, _work):
     """Freezes a client's private server for good, so that the client has to kill it."""
-    client = cluster.processes[victim].pid
-    frozen = set(wait_for("a private server", lambda: servers_of(client)))
+    frozen = set(wait_for("a private server", lambda: cluster.private_servers(victim)))
     for server in frozen:
         os.kill(server, signal.SIGSTOP)
-    wait_for("the client to kill its frozen server", lambda: frozen.isdisjoint(servers_of(client)), 0.2)
+    wait_for("the client to kill its frozen server", lambda: frozen.isdisjoint(cluster.private_servers(victim)), 0.2)
 
 
 def freeze(cluster, victim, work):

@@ -12,8 +12,8 @@ from support import tool
 
 BINARY = Path(os.environ["ACTA_TEST_ORCHESTRATOR"]).resolve()
 LAUNCHER = [] if sys.platform == "win32" else [tool("wine")]
-# It finds, freezes and kills processes through Linux.
-collect_ignore = [] if LAUNCHER else ["test_clients.py"]
+# They find, freeze and kill processes through Linux.
+collect_ignore = [] if LAUNCHER else ["test_clients.py", "test_whole_system.py"]
 
 
 class Machine:

@@ -4,17 +4,16 @@ import json
 import os
 import signal
 import subprocess
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from itertools import permutations
-from pathlib import Path
 from tempfile import TemporaryFile
 from types import SimpleNamespace
 
 import pytest
 import test_private_servers as private
 import test_scenarios as scenarios
-from conftest import LAUNCHER
 from stage import HERE, QUEUE, Stage, log_of
+from wine import MARKED, kill_all, servers_of
 
 from support import REPOSITORY, TIMEOUT
 
@@ -25,29 +24,6 @@ PROGRAMS = {
 
 each_language = pytest.mark.parametrize("language", PROGRAMS)
 each_pair = pytest.mark.parametrize(("language", "other"), list(permutations(PROGRAMS)))
-
-
-def processes_of(pid):
-    """The Linux processes of a program and its descendants, with their command lines.
-
-    Wine gives them other ids and parents than Linux does, but each keeps the program's Linux environment.
-    """
-    found = {}
-    for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):
-            if f"ACTA_TEST_PROGRAM={pid}".encode() in (folder / "environ").read_bytes().split(b"\0"):
-                found[int(folder.name)] = (folder / "cmdline").read_bytes()
-    return found
-
-
-def servers_of(pid):
-    return [server for server, command in processes_of(pid).items() if b"private-server" in command]
-
-
-def kill_all(pid):
-    for process in processes_of(pid):
-        with suppress(ProcessLookupError):
-            os.kill(process, signal.SIGKILL)
 
 
 class WineStage(Stage):
@@ -65,9 +41,8 @@ class WineStage(Stage):
         self.log_pipe = self.spawn(["cat"], stdin=subprocess.PIPE, stdout=self.log).stdin
 
     def start(self, language, command, output=subprocess.DEVNULL, **options):
-        marked = ["sh", "-c", 'ACTA_TEST_PROGRAM=$$ exec "$@"', "sh", *LAUNCHER]
         process = self.spawn(
-            [*marked, *PROGRAMS[language], command, json.dumps({"queue": QUEUE, **options})],
+            [*MARKED, *PROGRAMS[language], command, json.dumps({"queue": QUEUE, **options})],
             env=self.environment,
             stdin=subprocess.DEVNULL,
             stdout=output,
