@@ -1,9 +1,11 @@
-"""The median time of each call of the Python client through a private server, on a small and on a large ledger."""
+"""The median time of each call of both clients through a private server, on a small and on a large ledger."""
 
 import argparse
 import itertools
+import json
 import os
 import statistics
+import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -92,9 +94,12 @@ def main() -> None:
                 start = time.perf_counter()
                 call()
                 times.setdefault(name, ([], []))[size].append(time.perf_counter() - start)
-    print("| Call | {:,} jobs, ms | {:,} jobs, ms |\n| --- | ---: | ---: |".format(*args.jobs))
-    for name, (small, large) in times.items():
-        print(f"| {name} | {statistics.median(small) * 1000:.2f} | {statistics.median(large) * 1000:.2f} |")
+        typescript = subprocess.check_output(["node", Path(__file__).with_suffix(".mjs"), file, str(args.rounds), *urls])
+    for language, of_calls in ("Python", times), ("TypeScript", json.loads(typescript)):
+        print("| {} | {:,} jobs, ms | {:,} jobs, ms |\n| --- | ---: | ---: |".format(language, *args.jobs))
+        for name, (small, large) in of_calls.items():
+            print(f"| {name} | {statistics.median(small) * 1000:.2f} | {statistics.median(large) * 1000:.2f} |")
+        print()
 
 
 if __name__ == "__main__":
