@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 from contextlib import closing
 
 import pytest
@@ -77,14 +78,18 @@ def test_only_a_new_client_gets_a_new_ledger(ledger, tmp_path):
         assert_refused(call)
 
 
-def test_deleting_the_ledger_of_a_closed_client_logs_nothing(tmp_path, monkeypatch, caplog):
+def test_a_deleted_ledger_is_reported_only_once_it_is_needed(tmp_path, monkeypatch, caplog):
     monkeypatch.setenv("ACTA_ORCHESTRATOR", BINARY)
     with acta.Client(url := f"sqlite:{tmp_path / 'acta.db'}") as client:
         client.queue("plain/q").enqueue()
-    process = private.private_server(url).current_run
-    (tmp_path / "acta.db").unlink()
-    eventually(lambda: process._stdout.closed)
-    assert (process.ending, caplog.messages) == ("exited with status 0", [])
+    for file in tmp_path.glob("acta.db*"):
+        file.unlink()
+    time.sleep(1.5)
+    assert caplog.messages == []
+    with acta.Client(url) as client:
+        client.queue("plain/q").enqueue()
+    eventually(lambda: "deleted or replaced" in caplog.text)
+    private.private_server(url).stop()
 
 
 def test_a_worker_stops(ledger):

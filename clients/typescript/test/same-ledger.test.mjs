@@ -35,7 +35,6 @@ for (const isReplaced of [false, true]) {
     script.tell();
     await script.ended;
     assert.equal(script.stdout, "added\nother-ledger alone\nadded other-ledger\n");
-    if (!isReplaced) assert.doesNotMatch(script.stderr, /deleted|died/);
   });
 }
 

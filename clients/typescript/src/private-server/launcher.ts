@@ -15,8 +15,8 @@ export interface LaunchOptions {
   input?: string;
   /** Gets the warnings and errors of a private server, and any other output once it is ready. */
   onWarning?: (message: string) => void;
-  /** Hears at once that it has ended after it was ready. There is no cause if it has ended without an error. */
-  onDeath?: (cause: string | undefined) => void;
+  /** Hears at once that it has ended after it was ready. */
+  onDeath?: (cause: string) => void;
 }
 
 export interface Ready {
@@ -103,7 +103,7 @@ export class Launched {
     return new Promise((resolve, reject) => {
       const started = startProcess(path, args, options, (code, signal) => {
         this.#exit = { code, cause: this.#whyKilled ?? (signal ? `killed by ${signal}` : `exit code ${code}`) };
-        if (this.#isReady) onDeath?.(code === 0 ? undefined : this.#exit.cause);
+        if (this.#isReady) onDeath?.(this.#exit.cause);
       });
       const { child, stdin } = started;
       child.on("error", reject);

@@ -143,7 +143,7 @@ export class PrivateServer {
       onDeath(cause) {
         const server = weak.deref();
         if (server) server.#moveTo(undefined);
-        if (cause) warn(`the private server has died (${cause}); the next request starts another`);
+        warn(`the private server has died (${cause}); the next request starts another`);
       },
     };
   }

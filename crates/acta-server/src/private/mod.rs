@@ -111,8 +111,7 @@ impl PrivateServer {
     }
 
     /// Does the background work until the shutdown. If workers have died, it then runs `end_programs` and takes back
-    /// their jobs. It also returns once the ledger has been deleted or replaced. The process must then end, so that the
-    /// client starts another.
+    /// their jobs. After an error, the process must end, so that the client starts another.
     ///
     /// At the shutdown, `noted` gives the outboxes that the client has written to, and may not have announced.
     pub async fn run(
@@ -145,9 +144,7 @@ impl PrivateServer {
             }
             ledger.outboxes().end().await;
         };
-        let ended = self.is_stale.run_until_cancelled(Box::pin(ledger.run(reported))).await;
-        // Without workers, it may be a test's clean-up. A client that has used the ledger is told at its next call.
-        if ledger.has_workers() { ended.unwrap_or_else(|| ledger.check()) } else { Ok(()) }
+        self.is_stale.run_until_cancelled(Box::pin(ledger.run(reported))).await.unwrap_or_else(|| ledger.check())
     }
 
     /// Serves the channel that a request asks for.

@@ -128,6 +128,11 @@ impl Outboxes {
         Ok(())
     }
 
+    /// Whether this process has announced any.
+    pub(super) fn has_own(&self) -> bool {
+        !lock(&self.own).is_empty()
+    }
+
     /// Relays all of them, until it is dropped.
     pub(super) async fn relay_for_workers(&self) {
         let stop = self.stop.child_token();

@@ -113,7 +113,7 @@ impl PrivateLedger {
         self.store.check()
     }
 
-    /// Does the background work until `stop`, or until [`PrivateLedger::check`] fails.
+    /// Does the background work until `stop`, or until [`PrivateLedger::check`] fails during that work.
     pub async fn run(&self, stop: impl Future<Output = ()>) -> Result<()> {
         let stop = stop.shared();
         let duties = async {
@@ -159,7 +159,10 @@ impl PrivateLedger {
         loop {
             sleep(INTERVAL).await;
             self.store.close_connections(IDLE);
-            if let Err(error) = self.check() {
+            // Without background work, the next request notices it. There may be none, as after a test's clean-up.
+            if (self.has_workers() || self.outboxes.has_own())
+                && let Err(error) = self.check()
+            {
                 return error;
             }
         }

@@ -136,7 +136,7 @@ class ServerProcess:
         ending = self.ending
         if not self.started.done():
             self.started.set_result(None)
-        elif self._is_wanted and self.status != 0:
+        elif self._is_wanted:
             self._on_death(ending)
 
     def _take(self, line: str) -> None:
