@@ -216,12 +216,15 @@ async fn the_items_of_a_json_file_are_known_too() {
 
 #[tokio::test]
 async fn a_request_that_is_sent_again_does_not_repeat_its_own_rows() {
-    let office = Office::new();
-    for _ in 0..3 {
-        let intent = Intent { key_and_digest: Some(("key".into(), "digest".into())), ..Intent::default() };
-        assert_eq!(office.try_as(MARCH, "", intent).await.unwrap().items.len(), 2);
+    for key in ["key", "acta-0194a1b2c3d4-0123456789abcdef0123"] {
+        let office = Office::new();
+        for nth in 0..3 {
+            let intent = Intent { key_and_digest: Some((key.into(), "digest".into())), ..Intent::default() };
+            let items = office.try_as(MARCH, "", intent).await.unwrap().items;
+            assert_eq!(Vec::from_iter(items.iter().map(|item| item.created)), [nth == 0; 2]);
+        }
+        assert_eq!(office.jobs().await.len(), 2);
     }
-    assert_eq!(office.jobs().await.len(), 2);
 }
 
 #[tokio::test]
