@@ -8,15 +8,17 @@ import time
 from contextlib import closing
 
 import httpx
+import psycopg
 import pytest
 from stage import IS_LONG, PLAYERS, PROGRAMS, QUEUE, Stage, log_of
 from test_endings import SCRIPTS, each_worker, start_worker
 
 import acta
+from acta._worker.signs import Signs
 from support import TIMEOUT, Server, eventually
 from support.nginx import Nginx
 from support.patroni import Patroni
-from support.postgres import Postgres
+from support.postgres import Postgres, sql
 from support.proxy import Proxy
 
 # Longer than any test, so only a proof can bring such a job back.
@@ -76,6 +78,22 @@ def test_a_replacement_runs_the_job_of_a_claim_that_was_unanswered_at_a_shutdown
     worker.wait(TIMEOUT)
     stage.start(language, "work", url=stage.url, concurrency=1)
     assert (stage.ended(job).state, stage.endings(job)) == ("succeeded", ["worker-lost"])
+
+
+def test_a_remote_claim_that_commits_after_its_workers_death_is_taken_back(stack, tmp_path):
+    url = start_postgres(stack, tmp_path).url("postgres")
+    stage = Stage(stack, tmp_path, Server(tmp_path / "ledger", database_url=url))
+    job = stage.queue.enqueue(name="echo", lease=LONG_LEASE)
+    stage.operate("limits", "set", "all", "--concurrency=9")
+    with psycopg.connect(url) as rival:
+        rival.execute("SELECT acta.claim(%s, 'sql', names => '{none}')", [QUEUE])
+        worker = stage.start("rust", "work", url=stage.url, concurrency=1)
+        eventually(lambda: sql(url, "SELECT pid FROM pg_stat_activity WHERE wait_event_type = 'Lock'"))
+        worker.kill()
+        worker.wait()
+        dead = list(Signs(stage.client._http.endpoint.ledger_id).dead())
+        assert stage.client._http.request("POST", "/workers/deaths", {"workers": dead}) == {"count": 0}
+    assert eventually(lambda: stage.endings(job)) == ["worker-lost"]
 
 
 @pytest.mark.parametrize(

@@ -198,6 +198,11 @@ impl Request {
         self.call.is_of_worker_loop() || matches!(self.call, Call::Report { .. } | Call::AppendLog { .. })
     }
 
+    /// The worker for which the request claims jobs, if it names one.
+    pub fn holder(&self) -> Option<acta_core::model::HolderId> {
+        if let Call::Claim { request, .. } = &self.call { request.holder } else { None }
+    }
+
     /// Whether the request is a long poll.
     pub fn waits(&self) -> bool {
         matches!(self.call, Call::Changed { .. })
