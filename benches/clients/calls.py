@@ -94,7 +94,9 @@ def main() -> None:
                 start = time.perf_counter()
                 call()
                 times.setdefault(name, ([], []))[size].append(time.perf_counter() - start)
-        typescript = subprocess.check_output(["node", Path(__file__).with_suffix(".mjs"), file, str(args.rounds), *urls])
+        typescript = subprocess.check_output(
+            ["node", Path(__file__).with_suffix(".mjs"), file, str(args.rounds), *urls]
+        )
     for language, of_calls in ("Python", times), ("TypeScript", json.loads(typescript)):
         print("| {} | {:,} jobs, ms | {:,} jobs, ms |\n| --- | ---: | ---: |".format(language, *args.jobs))
         for name, (small, large) in of_calls.items():
