@@ -146,7 +146,7 @@ impl Worker {
         };
         self.note(Note::Failing(error.clone(), again_in_ms));
         self.may_have_work |= flight.wanted > 0;
-        self.has_lost_claim |= flight.wanted > 0 && (error.is_outcome_unknown() || error.is_unavailable());
+        self.has_lost_claim |= flight.wanted > 0 && error.is_outcome_unknown();
         let mut owed = flight.settlements;
         if flight.wanted == 0 && !error.is_busy() && !error.is_unavailable() {
             // The results themselves were refused. Renewing their leases would hold the jobs for ever.

@@ -299,7 +299,11 @@ impl Worker {
     /// Whether the ledger may have jobs under this worker's id, including those of claims without an answer.
     #[doc(hidden)]
     pub fn may_hold_jobs(&self) -> bool {
-        self.holds_jobs() || self.has_lost_claim || self.flights.values().any(|flight| flight.wanted > 0)
+        self.holds_jobs() || self.has_lost_claim || self.is_claiming()
+    }
+
+    fn is_claiming(&self) -> bool {
+        self.flights.values().any(|flight| flight.wanted > 0)
     }
 
     /// Whether it holds any job, running or with a result to settle.

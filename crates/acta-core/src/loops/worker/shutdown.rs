@@ -64,6 +64,7 @@ impl Worker {
 
     /// Drops the results that the ledger has not confirmed. Their jobs can be claimed again after their leases expire.
     fn end(&mut self) {
+        self.has_lost_claim |= self.is_claiming();
         let sent = std::mem::take(&mut self.flights).into_values().flat_map(|flight| flight.settlements);
         for pending in sent.chain(std::mem::take(&mut self.pending)) {
             let why = "the worker stopped while the ledger was unavailable".into();
