@@ -51,7 +51,7 @@ async function calls(client, key, timed) {
   await timed("restart", () => client.restart(other));
   await client.cancel(other);
   await timed("retry", () => client.retry(other));
-  await timed("schedule", () => queue.schedule(key, { cron: "0 0 1 1 *" }));
+  await timed("schedule", () => queue.schedule(key, { schedule: "0 0 1 1 *" }));
   await timed("schedules", () => client.schedules());
   await timed("unschedule", () => queue.unschedule(key));
 }
