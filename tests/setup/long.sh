@@ -41,8 +41,10 @@ long_part() {
     system)
         ensure_postgres
         ensure_python_client
+        ensure_typescript_client
         build_workspace --release
-        ACTA_LONG=1 test_system "$binary"
+        npm run --prefix clients/typescript --silent build -- --noCheck
+        ACTA_LONG=1 test_system "$binary" && ACTA_TEST_CLIENT=typescript test_system "$binary" -k "not crowd"
         ;;
     failover)
         ensure_postgres

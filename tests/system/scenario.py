@@ -1,10 +1,12 @@
 """One run: set up, work under faults, let everything finish, and collect the evidence."""
 
 import json
+import os
 import signal
 import sys
+from pathlib import Path
 
-from support import wait_for
+from support import tool, wait_for
 from support.postgres import sql
 
 from . import faults, workload
@@ -114,6 +116,8 @@ def define_processes(cluster, seed):
         actor("producer", queue, "add", "read")
     actor("sender", SCANS, "add", "read", module="files.actors")
     actor("client", MIXED, module="clients")
+    if os.environ.get("ACTA_TEST_CLIENT") == "typescript":
+        cluster.commands[f"client-{name(MIXED)}"][:3] = tool("node"), Path(__file__).with_name("client.mjs")
     actor("enqueuer", MIXED, "read", module="clients")
     actor("application", MIXED)
     actor("repeater", PRUNED, "add", "consume", "read")
