@@ -2,7 +2,7 @@
 
 use acta::Ledger;
 use acta::internal::CallerOps;
-use acta::internal::remote::{self, Author, Host, Resending};
+use acta::internal::remote::{self, Author, Host};
 use acta::internal::rights::Rights;
 use acta::ops::BulkOutcome;
 use acta_core::interface::Restart;
@@ -151,12 +151,8 @@ impl Performer<'_> {
             return self.ops().add(&queue, request).await;
         }
         let ImportRequest { jobs, key_and_digest, origins, steps, file, .. } = request;
-        let ((key, resending), corrects) = (Resending::of(key_and_digest, &jobs)?, origins.is_some());
-        let mut outcome: AddOutcome = self.send(Call::Add { queue, jobs, origins, key, file, steps }).await?;
-        if !corrects {
-            outcome.warnings.extend(resending.count_own(&mut outcome.items));
-        }
-        Ok(outcome)
+        let key = remote::key_to_send(self.0, key_and_digest)?;
+        self.send(Call::Add { queue, jobs, origins, key, file, steps }).await
     }
 
     pub(crate) async fn preview(self, queue: Namespace, request: &ImportRequest) -> Result<AddPreview> {

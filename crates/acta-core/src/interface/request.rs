@@ -38,6 +38,11 @@ impl RequestKey {
         Ok(Self { record: record.expiring(now.plus_ms(CHECKED_MS)), digest: sha256(format!("{key} {digest}")), timed })
     }
 
+    /// The key that a client makes for one call, from the time and 20 random hexadecimal digits.
+    pub fn of_client(now: Timestamp, random: &str) -> String {
+        format!("acta-{:012x}-{random}", now.as_millis())
+    }
+
     /// The record that the first request with this key saves.
     pub fn record(&self) -> &Record {
         &self.record

@@ -77,7 +77,7 @@ fn conflicts_of(comparison: Comparison, lines: &[u64], items: &[Added]) -> Vec<C
 /// The ties of the repeated rows, and those of the rows that have corrected a job.
 fn ties_of(mut ties: Vec<Tie>, lines: &[u64], items: &[Added]) -> Vec<Tie> {
     ties.retain(|tie| !items[tie.index].created);
-    for (index, item) in items.iter().enumerate().filter(|(_, item)| item.replaced) {
+    for (index, item) in items.iter().enumerate().filter(|(_, item)| item.replaced && !item.is_repeat()) {
         ties.push(Tie { index, line: lines.get(index).copied(), job: item.id.clone(), is_own: true });
     }
     ties
@@ -256,8 +256,10 @@ impl ImportOps<'_> {
         ties: &[Tie],
         corrects: bool,
     ) -> Result<Option<Import>> {
-        let replaced: Vec<_> = items.iter().filter(|item| item.replaced).map(|item| &item.id).collect();
-        let mut created = items.iter().filter(|item| item.created);
+        // What the first try of a repeated request has done belongs to the import of that try.
+        let own = items.iter().filter(|item| !item.is_repeat());
+        let replaced: Vec<_> = own.clone().filter(|item| item.replaced).map(|item| &item.id).collect();
+        let mut created = own.filter(|item| item.created);
         (import.added, import.replaced) = (created.clone().count() as u64, replaced.len() as u64);
         import.finished_at = (import.added == 0).then_some(import.sent_at);
         import.keep_conflicts(&self.ledger, conflicts).await?;

@@ -44,7 +44,7 @@ impl Importer {
             let jobs = request.plain_with(new_jobs(request, fates));
             match self.add_new(jobs, Some(self.next_revision(revision)?)).await {
                 Err(error) if Swap::has_refused(&error) => revision = self.revision().await?,
-                added => return added.map(without_first_try),
+                added => return added,
             }
             let later = self.fates(request).await?;
             if fates.iter().zip(&later).any(|(fate, later)| fate.is_new() && !later.is_new()) {
@@ -81,12 +81,4 @@ impl Importer {
         let repeats = self.repeats_among(request, rows, &later).await?;
         if repeats.is_empty() { Ok(()) } else { Err(Error::conflict(SAME_ROWS)) }
     }
-}
-
-/// What the first try of a repeated request has done belongs to the import of that try.
-fn without_first_try(mut outcome: AddOutcome) -> AddOutcome {
-    for item in outcome.items.iter_mut().filter(|item| item.is_repeat()) {
-        (item.created, item.replaced) = (false, false);
-    }
-    outcome
 }

@@ -23,7 +23,7 @@ pub mod api {
     pub use super::calls::{Request, answer};
     pub use super::client::{Transport, Undelivered, call, connect};
     pub use super::host::{Host, refusal};
-    pub use super::perform::Resending;
+    pub use super::perform::key_to_send;
     pub use crate::ops::audit::Author;
 
     /// The route. The number changes only with a message that the previous release would misread.

@@ -1,7 +1,6 @@
 //! The one place that decides whether an operation runs here or on the ledger's server.
 
-use acta_core::interface::Claimant;
-use acta_core::model::JobSpec;
+use acta_core::interface::{Claimant, RequestKey};
 use acta_core::{Attachment, AttachmentId, FileName, JobId, Namespace, Result};
 
 use super::Remote;
@@ -9,7 +8,7 @@ use super::calls::{Call, UploadStep};
 use crate::Ledger;
 use crate::access::rights::Rights;
 use crate::internal::random_hex;
-use crate::ops::{AddOutcome, AddRequest, Added, CallerOps};
+use crate::ops::{AddOutcome, AddRequest, CallerOps};
 
 /// See [`Ledger::perform`]. Most of its methods are generated from the table in `calls.rs`.
 #[derive(Clone, Copy)]
@@ -27,10 +26,8 @@ impl Performer<'_> {
     pub(crate) async fn add(self, queue: Namespace, request: AddRequest) -> Result<AddOutcome> {
         let Some(remote) = self.remote else { return self.ops().add(&queue, request).await };
         let AddRequest { jobs, key_and_digest, .. } = request;
-        let (key, resending) = Resending::of(key_and_digest, &jobs)?;
-        let mut outcome: AddOutcome = remote.act(self.ledger, Call::Add { queue, jobs, key }).await?;
-        outcome.warnings.extend(resending.count_own(&mut outcome.items));
-        Ok(outcome)
+        let key = key_to_send(self.ledger, key_and_digest)?;
+        remote.act(self.ledger, Call::Add { queue, jobs, key }).await
     }
 
     /// Begins the upload of a claim's result.
@@ -44,30 +41,11 @@ impl Performer<'_> {
     }
 }
 
-/// An add that is sent to a server. It always has an idempotency key, so that it can be resent after a lost response.
-#[derive(Debug)]
-pub struct Resending {
-    is_key_new: bool,
-    has_keys: bool,
-}
-
-impl Resending {
-    /// Also returns the idempotency key with its digest: the given ones, or new ones.
-    pub fn of(given: Option<(String, String)>, jobs: &[JobSpec]) -> Result<((String, String), Self)> {
-        let has_keys = jobs.iter().any(|job| job.key.is_some() || job.dedup.is_some());
-        let resending = Self { is_key_new: given.is_none(), has_keys };
-        Ok((given.map_or_else(|| random_hex::<16>().map(|key| (key, String::new())), Ok)?, resending))
-    }
-
-    /// Counts the jobs as added that an earlier attempt of this same call has added. Returns a warning if that is a guess.
-    pub fn count_own(&self, items: &mut [Added]) -> Option<String> {
-        if !self.is_key_new || !items.iter().any(Added::is_repeat) {
-            return None;
-        }
-        for item in items {
-            item.created |= item.is_repeat() && !item.payload_differs;
-        }
-        let doubt = "an answer was lost, so an item with a unique key may count as added although it existed";
-        self.has_keys.then(|| doubt.into())
+/// The idempotency key and digest under which an add is sent to a server. Without given ones it gets a new key, so that
+/// it can be resent after a lost response.
+pub fn key_to_send(ledger: &Ledger, given: Option<(String, String)>) -> Result<(String, String)> {
+    match given {
+        Some(given) => Ok(given),
+        None => Ok((RequestKey::of_client(ledger.clock().now(), &random_hex::<10>()?), String::new())),
     }
 }

@@ -254,9 +254,8 @@ fn the_proxy_of_the_environment_is_used_for_all_but_this_machine() {
     assert_eq!(office.jobs().len(), 2);
 }
 
-#[test]
-fn behind_a_proxy_that_loses_answers_nothing_happens_twice() {
-    let (office, runtime) = (Fixture::on("sqlite"), tokio::runtime::Runtime::new().unwrap());
+/// Serves the office's ledger behind a proxy that loses every other answer.
+fn behind_a_lossy_proxy(office: &Fixture, runtime: &tokio::runtime::Runtime) -> Desktop {
     let (ledger, calls) = (acta::Ledger::over(office.store()), Arc::new(AtomicUsize::new(0)));
     let lose_every_other = move |request: Request, next: Next| {
         let is_lost = calls.fetch_add(1, Ordering::Relaxed).is_multiple_of(2);
@@ -270,6 +269,32 @@ fn behind_a_proxy_that_loses_answers_nothing_happens_twice() {
     let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
     let desktop = Desktop::anonymous(&format!("http://{}/tools/acta/", listener.local_addr().unwrap()));
     runtime.spawn(async { axum::serve(listener, router).await });
+    desktop
+}
+
+#[test]
+fn after_a_lost_answer_an_add_tells_which_jobs_it_has_created() {
+    let (office, runtime) = (Fixture::on("sqlite"), tokio::runtime::Runtime::new().unwrap());
+    let desktop = behind_a_lossy_proxy(&office, &runtime);
+    let members = |lines: String, name: &str| -> Vec<serde_json::Value> {
+        lines.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()[name].clone()).collect()
+    };
+    for is_new in [true, false] {
+        let added = desktop.expect(0, "jobs add --queue work --key old --unique --payload 1 --json");
+        assert_eq!(members(added, "created"), [is_new]);
+    }
+    let rows = [r#"{"payload":1,"key":"old","unique":true}"#, r#"{"payload":1,"key":"new","unique":true}"#, "{}"];
+    desktop.folder.write("rows.jsonl", &rows.join("\n"));
+    let added = desktop.expect(0, "jobs import rows.jsonl --queue work --json");
+    assert_eq!(members(added, "created"), [false, true, true]);
+    assert_eq!(members(office.ok("imports list --json"), "added"), [2]);
+    assert_eq!(office.jobs().len(), 3);
+}
+
+#[test]
+fn behind_a_proxy_that_loses_answers_nothing_happens_twice() {
+    let (office, runtime) = (Fixture::on("sqlite"), tokio::runtime::Runtime::new().unwrap());
+    let desktop = behind_a_lossy_proxy(&office, &runtime);
     desktop.folder.write("in.txt", "x");
     let ids = [(); 3].map(|()| {
         let added = desktop.expect(0, "buildout add --queue work --job-name work --attach in.txt --json");
