@@ -48,8 +48,11 @@ test("a signal that came first wins its race against a sleep while a step runs",
   const { signal, finish } = await oneJob(server);
   await signal("go", "signal");
   const [winner] = await finish(async (job) => {
-    const race = Promise.race([job.waitForSignal("go", { step: "go" }), job.sleep(50, { step: "deadline" })]);
-    return (await Promise.all([race, job.step("slow", () => delay(400))]))[0];
+    const waits = [job.waitForSignal("go", { step: "go" }), job.sleep(50, { step: "deadline" })];
+    const race = Promise.race(waits);
+    // A wait cannot lose a race, so the step lasts until both are over.
+    await job.step("slow", () => Promise.all(waits));
+    return race;
   });
   assert.equal(winner, "signal");
 });
