@@ -93,6 +93,11 @@ class Worker:
             raise SystemExit(f"the worker has exited with {self.process.returncode}")
         return self.times[event, number]
 
+    def cpu_seconds(self) -> float:
+        """Of its own threads, and so without those of a private server."""
+        user, system = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
     def kill(self) -> None:
         self.process.kill()
         self.process.wait()
@@ -149,15 +154,17 @@ class Trial:
         self.await_successes()
         return seconds
 
-    def measure(self, jobs: int, starts: int, kills: int) -> tuple[float, float, float]:
+    def measure(self, jobs: int, starts: int, kills: int) -> tuple[float, ...]:
         self.rate(WARM_UP_JOBS)
+        used_s = self.worker.cpu_seconds()
         rate = self.rate(jobs)
+        cpu_s = (self.worker.cpu_seconds() - used_s) / jobs
         start_s = statistics.median(self.seconds_to_start() for _ in range(starts))
         self.await_successes()
         recovery_s = statistics.median(self.seconds_to_recover() for _ in range(kills))
         if sorted(self.product.outputs()) != [STEPS * number for number in range(self.added)]:
             raise SystemExit("a job has a wrong output")
-        return rate, start_s * 1000, recovery_s
+        return rate, cpu_s * 1e6, start_s * 1000, recovery_s
 
 
 def main() -> None:
@@ -175,19 +182,19 @@ def main() -> None:
         "Acta, defaults": (Acta, {}),
         "Acta, tuned": (Acta, {"concurrency": args.concurrency}),
     }
-    rounds: dict[str, list[tuple[float, float, float]]] = {title: [] for title in rows}
+    rounds: dict[str, list[tuple[float, ...]]] = {title: [] for title in rows}
     for _ in range(args.rounds):
         for title, (product, options) in rows.items():
             with ExitStack() as cleanup:
                 trial = Trial(cleanup, args.url, product, options)
                 rounds[title].append(trial.measure(args.jobs, args.starts, args.kills))
 
-    print("| Worker | Jobs/s | Range | Time to start, ms | From kill -9 to the next start, s |")
-    print("| --- | ---: | ---: | ---: | ---: |")
+    print("| Worker | Jobs/s | Range | CPU per job, µs | Time to start, ms | From kill -9 to the next start, s |")
+    print("| --- | ---: | ---: | ---: | ---: | ---: |")
     for title, results in rounds.items():
-        rate, start_ms, recovery_s = map(statistics.median, zip(*results, strict=True))
+        rate, cpu_us, start_ms, recovery_s = map(statistics.median, zip(*results, strict=True))
         spread = f"{min(results)[0]:,.0f} to {max(results)[0]:,.0f}"
-        print(f"| {title} | {rate:,.0f} | {spread} | {start_ms:,.1f} | {recovery_s:.2f} |")
+        print(f"| {title} | {rate:,.0f} | {spread} | {cpu_us:,.0f} | {start_ms:,.1f} | {recovery_s:.2f} |")
 
 
 if __name__ == "__main__":
