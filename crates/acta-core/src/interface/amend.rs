@@ -119,6 +119,14 @@ pub enum Amendment {
         /// The wait's deadline.
         until: Option<Timestamp>,
     },
+    /// Gives a running job the signals of one name that have arrived, and saves which they are. A repeat changes nothing.
+    #[doc(hidden)]
+    TakeSignals {
+        /// The job's holder.
+        claimant: Claimant,
+        /// What it takes.
+        take: Take,
+    },
     /// Releases a job whose handler has not begun, as a settlement would, and returns its units to its limits' windows.
     #[doc(hidden)]
     ReleaseUnstarted {
@@ -157,6 +165,20 @@ pub enum Amendment {
     },
 }
 
+/// A handler's call for the signals that have arrived.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Take {
+    /// The id of the call.
+    pub id: String,
+    /// The name of the signals.
+    pub signal: Name,
+    /// The numbers of the free entries of the job's log that it gets too. They are older than the kept signals.
+    pub logged: Vec<usize>,
+    /// The numbers of the other free entries.
+    pub left: Vec<usize>,
+}
+
 impl Amendment {
     /// Whether the amendment applies to a job in this state. It may still be rejected for other reasons.
     pub fn applies_to(&self, state: State) -> bool {
@@ -164,7 +186,10 @@ impl Amendment {
             Self::Act(action) => action.applies_to(state),
             Self::Restart(_) => Action::Restart.applies_to(state),
             Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
-            Self::CollectSignal { .. } | Self::ReleaseUnstarted { .. } | Self::HolderDied { .. } => state.is_held(),
+            Self::CollectSignal { .. }
+            | Self::TakeSignals { .. }
+            | Self::ReleaseUnstarted { .. }
+            | Self::HolderDied { .. } => state.is_held(),
             Self::Reinstate => state == State::Cancelled,
             Self::Withdraw | Self::FinishWithdrawal => state != State::Succeeded,
             Self::Adopt => state != State::Cancelled,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::steps::StepKind;
 use crate::model::{Entry, EntryTimes, StepTimes};
-use crate::value::Json;
+use crate::value::{Json, Name};
 
 /// How many of the latest pauses and resumptions are read, of the queue and again of the lane.
 pub const MAX_PAUSES: usize = 100;
@@ -25,17 +25,24 @@ pub enum LifeParts {
     All,
     /// Only the signals.
     Signals,
+    /// Only the signals, whose payloads may be null.
+    SignalNames,
 }
 
 impl LifeParts {
     /// Whether the history is wanted.
     pub fn has_history(self) -> bool {
-        !matches!(self, Self::Steps | Self::Signals)
+        self != Self::Steps && !self.has_signals()
     }
 
     /// Whether the steps are wanted.
     pub fn has_steps(self) -> bool {
-        !matches!(self, Self::History | Self::Signals)
+        self != Self::History && !self.has_signals()
+    }
+
+    /// Whether the signals are wanted.
+    pub fn has_signals(self) -> bool {
+        matches!(self, Self::Signals | Self::SignalNames)
     }
 }
 
@@ -48,9 +55,19 @@ pub struct Life {
     pub steps: Vec<TimedStep>,
     /// The pauses and resumptions of its queue, and then those of its lane, until the job ended.
     pub pauses: Vec<Entry>,
-    /// The names of the signals that have arrived and are not yet in its steps.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub signals: BTreeSet<String>,
+    /// The signals that have arrived and are not yet in its steps.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub signals: Vec<Signal>,
+}
+
+/// A signal that was sent to a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Signal {
+    /// Its name.
+    pub name: Name,
+    /// Its data.
+    pub payload: Json,
 }
 
 /// A saved step.

@@ -9,7 +9,7 @@ use std::iter::repeat_n;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Contents, Life, LifeParts, MAX_PAUSES, TimedStep};
+use super::{Contents, Life, LifeParts, MAX_PAUSES, Signal, TimedStep};
 use crate::model::{Entry, EntryTimes, EventKind, Job, StepTimes};
 use crate::value::{Json, Timestamp};
 
@@ -127,8 +127,9 @@ impl Contents {
         if parts.has_steps() {
             life.steps = self.timed_steps(job.row);
         }
-        if parts == LifeParts::Signals {
-            life.signals = self.signals.get(&job.row).into_iter().flatten().map(|(name, _)| name.to_string()).collect();
+        if parts.has_signals() {
+            let kept = self.signals.get(&job.row).into_iter().flatten().cloned();
+            life.signals = kept.map(|(name, payload)| Signal { name, payload }).collect();
         }
         if parts == LifeParts::All {
             let end = job.standing.finished_at.unwrap_or(Timestamp::MAX);

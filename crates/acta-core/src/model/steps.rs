@@ -63,8 +63,10 @@ pub enum StepName<'n> {
     Warned(&'n str),
     /// The deadline of the wait for a signal with this id.
     Begun(&'n str),
-    /// The entry that has ended that wait.
+    /// The entry that has ended that wait. Each signal of a take has one too, whose count is `<count>.<nth>`.
     Ended(&'n str),
+    /// The entries that the take of signals with this id has got.
+    Inbox(&'n str),
     /// `<kind>:<id>`: the saved step of the unnamed wait that this named one has taken over.
     Named(&'n str),
     /// The full name of a step that was saved inside other steps.
@@ -78,7 +80,7 @@ pub enum StepName<'n> {
 impl<'n> StepName<'n> {
     /// Tells the kind of a saved step.
     pub fn parse(name: &'n str) -> Self {
-        let kinds: [fn(&'n str) -> Self; 24] = [
+        let kinds: [fn(&'n str) -> Self; 25] = [
             Self::Awaited,
             Self::Spawn,
             Self::Patch,
@@ -92,6 +94,7 @@ impl<'n> StepName<'n> {
             Self::Warned,
             Self::Begun,
             Self::Ended,
+            Self::Inbox,
             Self::Named,
             Self::Failed,
             Self::Retry,
@@ -125,6 +128,7 @@ impl<'n> StepName<'n> {
             Self::Warned(rest) => ("acta.wait:warned", rest),
             Self::Begun(rest) => ("acta.wait:until:", rest),
             Self::Ended(rest) => ("acta.wait:end:", rest),
+            Self::Inbox(rest) => ("acta.wait:inbox:", rest),
             Self::Named(rest) => ("acta.wait:named:", rest),
             Self::Failed(rest) => ("acta.wait:failed:", rest),
             Self::Retry(rest) => ("acta.wait:retry:", rest),
@@ -178,7 +182,7 @@ impl<'n> StepName<'n> {
     /// Whether the step marks a place in the handler: every run that passes that place reaches the step again.
     pub(crate) fn marks_a_place(self) -> bool {
         match self {
-            Self::Sleep(_) | Self::Children(_) | Self::Begun(_) => true,
+            Self::Sleep(_) | Self::Children(_) | Self::Begun(_) | Self::Inbox(_) => true,
             Self::Patch(_) => false,
             other => !other.is_note(),
         }

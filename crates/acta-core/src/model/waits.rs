@@ -41,6 +41,16 @@ pub(crate) fn signal_of(id: &str) -> &str {
     id.split(':').nth(1).unwrap_or_default()
 }
 
+/// The id under which the take with the id `take` has got its `nth` signal.
+pub(crate) fn taken_id(take: &str, nth: usize) -> String {
+    take.replacen(':', &format!(".{nth}:"), 1)
+}
+
+/// Whether this is such an id, and not that of a wait.
+pub(crate) fn is_taken_id(id: &str) -> bool {
+    id.split(':').next().is_some_and(|count| count.contains('.'))
+}
+
 /// The signals of the waits that have begun and not ended, given the names of a job's steps.
 pub(crate) fn awaited_signals<'s>(steps: impl IntoIterator<Item = &'s String>) -> Vec<&'s str> {
     let (mut begun, mut ended) = (BTreeSet::new(), BTreeSet::new());

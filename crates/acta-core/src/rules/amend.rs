@@ -35,6 +35,7 @@ impl<R: Rows> Rules<'_, R> {
             Amendment::Restart(restart) => self.restart_as(id, restart, by),
             Amendment::SignalOnce { name, payload, key } => self.signal_once(id, (name, payload), key, by),
             Amendment::CollectSignal { claimant, name, until } => self.collect_signal(id, claimant, name, *until),
+            Amendment::TakeSignals { claimant, take } => self.take_signals(id, claimant, take),
             Amendment::ReleaseUnstarted { claimant } => self.release_unstarted(id, claimant),
             Amendment::HolderDied { holder } => self.take_from_dead(id, *holder),
             Amendment::Edit { payload, fence } => self.edit(id, payload, *fence, None, by),

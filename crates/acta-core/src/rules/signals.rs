@@ -52,7 +52,7 @@ impl<R: Rows> Rules<'_, R> {
     }
 
     /// Saves a signal's payload, or a timeout, for the handler's next run.
-    fn log_wait(&mut self, row: u64, signal: &Name, payload: Option<&Json>, times: StepTimes) -> Result<()> {
+    pub(super) fn log_wait(&mut self, row: u64, signal: &Name, payload: Option<&Json>, times: StepTimes) -> Result<()> {
         let number = 1 + self.rows.step_counts(row)?.of(StepKind::Entry);
         let value = match payload {
             Some(payload) => format!(r#"{{"signal":"{signal}","payload":{payload}}}"#),

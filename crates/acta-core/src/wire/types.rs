@@ -8,7 +8,7 @@ use crate::interface::{
     Action, Amendment, Beat, ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Failure, FailurePage, Found, Heartbeats,
     Interruption, JobBatch, JobFilter, JobQuery, JobUpdate, LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery,
     OpenFailure, Operated, Outcome, Overview, Page, QueueFilter, Relation, Report, Restart, SettleAnswer, Settlement,
-    Spawn, Spawned, Wave,
+    Spawn, Spawned, Take, Wave,
 };
 use crate::model::{
     Activity, Attributes, Backoff, Blocker, Cause, CauseCode, ChildCounts, Dedup, Definition, Detail, Diagnosis, Entry,
@@ -29,6 +29,7 @@ wire_by_serde! {
 
 wire_structs! {
     Job { row, identity, standing, detail }
+    Take { id, signal, logged, left }
     JobState {
         state, place, priority, lane, lane_paused, paused, cancel_requested, attempts, max_attempts, retryable, fence,
         lost_leases, run_at, expires_at, wait_until, lease_expires_at, claimed_by, claimed_at, finished_at, retention,
@@ -100,7 +101,7 @@ wire_enums! {
         Restart(options), SignalOnce { name, payload, key }, Handle, Reopen, Edit { payload, fence }, CancelUnclaimed,
         Erase, CheckErase, Withdraw, Reinstate, ForgetPartition, CollectSignal { claimant, name, until },
         ReleaseUnstarted { claimant }, HolderDied { holder }, EditWithKey { payload, fence, key }, FinishWithdrawal, Adopt,
-        Revert { payload, key }, Act(action),
+        Revert { payload, key }, TakeSignals { claimant, take }, Act(action),
     }
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,

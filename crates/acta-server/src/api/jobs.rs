@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use acta::internal::grants::{Right, Scope};
 use acta::ops::{Diagnosis, HistoryEntry, JobView, ScanProgress};
-use acta_core::interface::{LifeParts, TimedStep};
+use acta_core::interface::{LifeParts, Signal, TimedStep};
 use acta_core::model::StepTimes;
 use acta_core::rules::journal::Replay;
 use acta_core::rules::waits::KnownWait;
@@ -52,6 +52,13 @@ pub(super) fn routes() -> Vec<Route> {
         route("GET /jobs/{id}/explanation explainJob", Access::ReadOwn, explain, "Explain why a job is not running")
             .returns::<Diagnosis>(),
         route("GET /jobs/{id}/steps listSteps", Access::ReadOwn, steps, "List a job's saved steps").returns::<Steps>(),
+        route(
+            "GET /jobs/{id}/signals listUnreadSignals",
+            Access::Follow,
+            signals,
+            "List the signals that a job's handler has not taken",
+        )
+        .lists::<Signal>(),
         route("GET /jobs/{id}/logs getLog", Access::ReadOwn, logs, "Read a job's log")
             .query::<LogParams>()
             .returns::<Log>(),
@@ -192,6 +199,10 @@ async fn show(
 
 async fn history(State(app): AppState, Job(found): Job) -> Reply<List<HistoryEntry>> {
     Ok(list(app.ledger.jobs().history_entries(found.id()).await?))
+}
+
+async fn signals(State(app): AppState, Job(found): Job) -> Reply<List<Signal>> {
+    Ok(list(app.ledger.jobs().unread_signals(found.id()).await?))
 }
 
 async fn explain(State(app): AppState, caller: Caller, Job(found): Job) -> Reply<Diagnosis> {

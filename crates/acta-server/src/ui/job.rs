@@ -6,7 +6,7 @@ use std::ops::Range;
 use acta::internal::phases::phases;
 use acta::internal::timeline::Timeline;
 use acta::ops::{Amendment, Attachment, Cause, CauseCode, JobAction, JobView, Restart, SummaryOptions};
-use acta_core::interface::{Action, Found, LifeParts};
+use acta_core::interface::{Action, Found, LifeParts, Signal};
 use acta_core::model::steps::{CallId, StepName};
 use acta_core::model::{DEPENDENCY_FAILED, PARENT_CANCELLED, waits};
 use acta_core::rules::journal;
@@ -53,6 +53,8 @@ struct JobPage {
     timeline: Timeline,
     axis: Option<Axis>,
     steps: Vec<(String, Json)>,
+    /// The signals that the job has finished without.
+    unread: Vec<Signal>,
     attachments: Vec<Attachment>,
     workflow: Option<Drawing>,
     children: Option<ChildList>,
@@ -220,6 +222,7 @@ pub(super) async fn show(
     let id = &job.identity.id;
     let life = app.ledger.jobs().life(id, LifeParts::All).await?;
     let (phases, timeline) = (phases(&job, &life, app.now()), Timeline::new(&job, &life, MAX_HISTORY, false));
+    let unread = app.ledger.jobs().signals_left(&job, life.history.iter().map(|(entry, _)| entry)).await?;
     let steps = life.steps.into_iter().map(|step| (step.name, step.value)).collect();
     let attachments = app.ledger.jobs().attachments(id).await?;
     let path = format!("/jobs/{}", encode(id.as_str()));
@@ -249,6 +252,7 @@ pub(super) async fn show(
         timeline,
         axis,
         steps,
+        unread,
         attachments,
         workflow,
         children,

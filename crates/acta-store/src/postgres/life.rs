@@ -1,7 +1,7 @@
 //! Reads a job's history and steps.
 
-use acta_core::interface::{FoundStep, Life, LifeParts, MAX_PAUSES, StepQuery, TransactionStatus};
-use acta_core::{JobId, Result};
+use acta_core::interface::{FoundStep, Life, LifeParts, MAX_PAUSES, Signal, StepQuery, TransactionStatus};
+use acta_core::{JobId, Name, Result};
 use tokio_postgres::Row;
 
 use super::codec::{self, get};
@@ -11,9 +11,11 @@ use super::session::{Session, params, statement};
 
 pub(super) fn life(session: &Session, id: &JobId, parts: LifeParts) -> Result<Life> {
     let ((_, job), mut life) = (locate(session, id)?, Life::default());
-    if parts == LifeParts::Signals {
-        let rows = session.last(statement!("signal_names"), params![job => INT8])?;
-        life.signals = rows.iter().map(|row| get(row, 0)).collect::<Result<_>>()?;
+    if parts.has_signals() {
+        let rows = session.last(statement!("signals"), params![job => INT8, parts == LifeParts::Signals => BOOL])?;
+        let signal =
+            |row: &Row| Ok(Signal { name: Name::trusted(get::<&str>(row, 0)?), payload: codec::json(row, 1)? });
+        life.signals = rows.iter().map(signal).collect::<Result<_>>()?;
     }
     if parts == LifeParts::All {
         let rows = session.all(statement!("pauses"), params![job => INT8, most(MAX_PAUSES) => INT8])?;

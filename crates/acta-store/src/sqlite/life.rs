@@ -1,7 +1,7 @@
 //! Reads a job's history and steps.
 
-use acta_core::interface::{FoundStep, Life, LifeParts, MAX_PAUSES, StepQuery};
-use acta_core::{JobId, Result};
+use acta_core::interface::{FoundStep, Life, LifeParts, MAX_PAUSES, Signal, StepQuery};
+use acta_core::{JobId, Name, Result};
 use rusqlite::Row;
 
 use super::codec;
@@ -17,8 +17,10 @@ pub(super) fn life(session: &mut Session<'_>, id: &JobId, parts: LifeParts) -> R
     if parts.has_steps() {
         life.steps = db.all(statement!("steps"), (job, parts != LifeParts::Outline), codec::step)?;
     }
-    if parts == LifeParts::Signals {
-        life.signals = db.all(statement!("signal_names"), [job], |row| row.get(0))?.into_iter().collect();
+    if parts.has_signals() {
+        let signal =
+            |row: &Row<'_>| Ok(Signal { name: Name::trusted(row.get::<_, String>(0)?), payload: codec::json(row, 1)? });
+        life.signals = db.all(statement!("signals"), (job, parts == LifeParts::Signals), signal)?;
     }
     if parts == LifeParts::All {
         for is_of_lane in [false, true] {

@@ -99,10 +99,19 @@ const MAY_READ_A_QUEUE: &[&str] = &[
     "delete_queue",
 ];
 
-/// Statements that sort what they have found: a bounded number of heads, the steps of one job, the workers of
+/// Statements that sort what they have found: a bounded number of heads, the steps or signals of one job, the workers of
 /// a queue, the links of one batch.
-const MAY_SORT: [&str; 8] =
-    ["linked_failures", "needs", "notify_linked", "search_key", "search_status", "heads", "steps", "workers"];
+const MAY_SORT: [&str; 9] = [
+    "linked_failures",
+    "needs",
+    "notify_linked",
+    "search_key",
+    "search_status",
+    "heads",
+    "steps",
+    "signals",
+    "workers",
+];
 
 /// Plan lines that do not scan a ledger table.
 const SMALL: [&str; 9] = [

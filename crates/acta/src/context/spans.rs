@@ -43,6 +43,7 @@ pub(super) fn mark_wait(question: &WaitQuestion, answer: &WaitAnswer) -> Span {
     let (verb, kind, call, signal) = match question {
         WaitQuestion::Sleep { call, .. } => ("sleep", "sleep", call, None),
         WaitQuestion::Signal { call, signal, .. } => ("wait", "signal", call, Some(signal.as_str())),
+        WaitQuestion::Inbox { call, signal } => ("wait", "inbox", call, Some(signal.as_str())),
         WaitQuestion::Children { call, .. } => ("wait", "children", call, None),
         _ => return Span::none(),
     };

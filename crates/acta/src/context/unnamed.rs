@@ -38,6 +38,13 @@ impl Context {
         unreachable!()
     }
 
+    pub async fn take_signals<'c, T>(&'c self, _: &str) -> Result<Vec<T>, JobError>
+    where
+        &'c Self: Named,
+    {
+        unreachable!()
+    }
+
     pub async fn wait_for_children<'c>(&'c self) -> Result<Children, JobError>
     where
         &'c Self: Named,

@@ -39,6 +39,12 @@ struct Entry<T> {
     payload: Option<T>,
 }
 
+/// An entry that is known to be a signal.
+#[derive(Deserialize)]
+struct Taken<T> {
+    payload: T,
+}
+
 /// Notes that the handler has dropped a wait, unless `note` is taken first.
 struct Unfinished<'c> {
     context: &'c Context,
@@ -65,7 +71,7 @@ impl Context {
     pub(super) async fn ask(&self, question: WaitQuestion) -> Result<WaitAnswer, JobError> {
         let _asking = self.asking();
         let answer = match &question {
-            WaitQuestion::Signal { .. } => self.ask_for_signal(&question).await,
+            WaitQuestion::Signal { .. } | WaitQuestion::Inbox { .. } => self.ask_for_signal(&question).await,
             _ => self.ask_here(&question).await,
         };
         let answer = answer.map_err(|error| if error.is_invalid() { error.into() } else { self.halt(error.into()) })?;
@@ -109,7 +115,8 @@ impl Context {
         let _turn = self.inner.signal_turn.lock().await;
         let ask = || jobs.answer(self.namespace(), self.job(), claimant.clone(), question, true);
         let mut answer = Box::pin(self.unless_locked_out(self.with_retries(ask))).await?;
-        if let Some((name, value)) = answer.entry.as_ref().zip(answer.entry_value.as_mut()) {
+        let values = answer.entry_value.iter_mut().chain(&mut answer.entry_values);
+        for (name, value) in answer.entry.iter().chain(&answer.entries).zip(values) {
             *value =
                 self.encryption().decrypt_step(name, value).inspect_err(|error| self.note_if_undecrypted(error))?;
         }
@@ -189,6 +196,17 @@ impl Wait<'_> {
         let entry = Box::pin(self.pass(format!("signal {signal}"), Branch::of(&self), question)).await?.entry_value;
         let entry = entry.ok_or_else(|| JobError::system(format!("the saved signal {signal:?} is missing")))?;
         Ok(decode::<Entry<T>>(&format!("the signal {signal:?}"), &entry, context.encryption().has_keys())?.payload)
+    }
+
+    /// Returns the payloads of the signals of this name that have arrived, oldest first, without waiting.
+    ///
+    /// Later runs get the same ones here, even if there were none. One call takes up to 1,000 signals or 16 MiB.
+    pub async fn take_signals<T: DeserializeOwned>(self, signal: &str) -> Result<Vec<T>, JobError> {
+        let (has_keys, name) = (self.context.encryption().has_keys(), Name::new("signal", signal)?);
+        let question = |call| WaitQuestion::Inbox { call, signal: name };
+        let answer = Box::pin(self.pass(format!("inbox {signal}"), Branch::of(&self), question)).await?;
+        let what = format!("the signal {signal:?}");
+        answer.entry_values.iter().map(|entry| Ok(decode::<Taken<T>>(&what, entry, has_keys)?.payload)).collect()
     }
 
     /// Returns the answer once the wait is over. Until then, the error suspends the handler.

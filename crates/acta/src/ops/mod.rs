@@ -26,7 +26,7 @@ pub(crate) mod remote;
 mod storage;
 pub(crate) mod workflows;
 
-pub use acta_core::interface::{Action, Amendment, JobQuery, LinkQuery, Relation, Restart, Spawn, Spawned};
+pub use acta_core::interface::{Action, Amendment, JobQuery, LinkQuery, Relation, Restart, Signal, Spawn, Spawned};
 pub use acta_core::model::{
     Cause, CauseCode, ChildCounts, Diagnosis, JobSpec, LinkStatus, Measures, Suspension, Trend, TrendMinute,
 };

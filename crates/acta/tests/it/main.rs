@@ -14,6 +14,7 @@ mod fixing;
 mod footprint;
 mod freezing;
 mod guide;
+mod inbox;
 mod interruptions;
 mod layers;
 mod middleware;

@@ -2,26 +2,37 @@
 
 use acta::internal::text::CountExt;
 use acta::internal::timeline::Timeline;
-use acta::ops::{HistoryEntry, JobView};
+use acta::ops::{HistoryEntry, JobView, Signal};
 use acta_core::interface::LifeParts;
 use acta_core::model::{EventKind, Exception};
 use acta_core::{Item, Json, Label, Timestamp};
 use anyhow::Result;
+use serde::Serialize;
 
 use crate::args::JobArgs;
 use crate::exit::Exit;
 use crate::printer::Printer;
 use crate::settings::Settings;
 
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Shown<'j> {
+    #[serde(flatten)]
+    job: &'j JobView,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unread_signals: Vec<Signal>,
+}
+
 pub(crate) async fn show(settings: &Settings, printer: &mut Printer, job: &JobArgs) -> Result<Exit> {
     let (ledger, found) = super::find(settings, printer, job).await?;
     let found = ledger.jobs().get(found.id()).await?;
     let item = found.item();
+    let history = ledger.jobs().history(&item.id).await?;
+    let unread_signals = ledger.jobs().signals_left(&found.job, history.iter()).await?;
     if printer.is_json() {
-        printer.json(&found)?;
+        printer.json(&Shown { job: &found, unread_signals })?;
         return Ok(Exit::Done);
     }
-    let history = ledger.jobs().history(&item.id).await?;
     for (name, value) in lines(&found.namespace.path(), &item, counted_attempts(&found)) {
         printer.line(&format!("{name:<12} {value}"))?;
     }
@@ -57,6 +68,9 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, job: &JobAr
         let actor = mark.actor.as_ref().map_or_default(|actor| format!(", by {actor}"));
         let note = mark.note.as_ref().map_or_default(|note| format!(": {note}"));
         printer.line(&format!("{:<12} {}{actor}{note}", "handled", mark.at))?;
+    }
+    for Signal { name, payload } in unread_signals {
+        printer.line(&format!("{:<12} signal {name} {}", "unread", single_line(&payload)))?;
     }
     for entry in history {
         printer.line(&format!("{:<12} {}", "history", describe_entry(&entry.into())))?;

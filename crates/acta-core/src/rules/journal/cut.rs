@@ -124,12 +124,14 @@ fn start_of(journal: &Journal, title: &str) -> Option<usize> {
 pub(crate) fn wait_title(step: StepName<'_>) -> Option<String> {
     let (count, name) = match step {
         StepName::Sleep(id) | StepName::Children(id) | StepName::Outcomes(id) => id.split_once(':')?,
-        StepName::Begun(id) | StepName::Ended(id) => {
+        StepName::Begun(id) | StepName::Ended(id) | StepName::Inbox(id) => {
             id.split_once(':').and_then(|(count, rest)| Some((count, rest.split_once(':')?.1)))?
         }
         _ => return None,
     };
-    Some(CallId { is_spawn: false, name, number: count.parse().ok()? }.title())
+    // The signals of a take have its title.
+    let number = count.split('.').next()?.parse().ok()?;
+    Some(CallId { is_spawn: false, name, number }.title())
 }
 
 /// The titles of the steps, spawns and waits from which a job can run again, in order.

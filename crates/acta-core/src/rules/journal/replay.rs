@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Journal, Nesting, has_history};
 use crate::interface::Failure;
 use crate::model::steps::{CallId, StepName};
+use crate::model::waits::is_taken_id;
 use crate::model::{FailureKind, Span};
 use crate::rules::waits::Outcomes;
 use crate::value::Json;
@@ -120,7 +121,9 @@ impl Replay {
                 // The call has taken its number, even if it has no outcome.
                 let inner = serde_json::from_str::<String>(value.as_str()).unwrap_or_default();
                 StepName::parse(&inner).outcome_of().map(|call| note(call, None, 0));
-            } else if let StepName::Ended(id) = step {
+            } else if let StepName::Ended(id) = step
+                && !is_taken_id(id)
+            {
                 last = Some(StepName::Begun(id).to_string());
             } else if step.marks_a_place() && !matches!(step, StepName::Entry(_)) {
                 last = Some(name.clone());

@@ -8,7 +8,7 @@ use super::signals::ended;
 use super::{PendingWait, Resolver, SavedSteps, WaitAnswer, WaitQuestion};
 use crate::model::ChildCounts;
 use crate::model::steps::{StepName, short};
-use crate::model::waits::signal_of;
+use crate::model::waits::{is_taken_id, signal_of};
 use crate::value::{Name, Result, Timestamp};
 
 /// The answer that a question would get. A client may always ask instead.
@@ -38,7 +38,11 @@ pub fn known_waits(
             StepName::Sleep(id) => {
                 (without_signal("sleep", id), resolver.sleep_until(name, resolver.get(name)?.unwrap_or(now)))
             }
-            StepName::Ended(id) => {
+            StepName::Inbox(id) => {
+                let Some(answer) = resolver.taken(id)? else { continue };
+                (format!("inbox:{id}"), answer)
+            }
+            StepName::Ended(id) if !is_taken_id(id) => {
                 let Some(end) = resolver.get(name)? else { continue };
                 (format!("signal:{id}"), ended(id, end))
             }
@@ -56,13 +60,21 @@ pub fn known_waits(
     Ok(known)
 }
 
-/// The answer to a wait for a signal that an earlier run has seen end, with its `entry_value`.
+/// The answer to a question for signals that an earlier run has got, with the values of their entries.
 pub fn ended_wait(steps: &SavedSteps, question: &WaitQuestion) -> Result<Option<WaitAnswer>> {
-    let WaitQuestion::Signal { call, signal, .. } = question else { return Ok(None) };
-    let id = call.signal_id(signal)?;
-    let answer = Resolver::new(steps, Timestamp::default()).get(StepName::Ended(&id))?.map(|end| ended(&id, end));
-    let value_of = |answer: &WaitAnswer| steps.get(answer.entry.as_ref()?).cloned();
-    Ok(answer.map(|answer| WaitAnswer { entry_value: value_of(&answer), ..answer }))
+    let resolver = Resolver::new(steps, Timestamp::default());
+    match question {
+        WaitQuestion::Signal { call, signal, .. } => {
+            let id = call.signal_id(signal)?;
+            let answer = resolver.get(StepName::Ended(&id))?.map(|end| ended(&id, end));
+            let value_of = |answer: &WaitAnswer| steps.get(answer.entry.as_ref()?).cloned();
+            Ok(answer.map(|answer| WaitAnswer { entry_value: value_of(&answer), ..answer }))
+        }
+        WaitQuestion::Inbox { call, signal } => {
+            Ok(resolver.taken(&call.signal_id(signal)?)?.map(|answer| resolver.with_values(answer)))
+        }
+        _ => Ok(None),
+    }
 }
 
 /// Whether several waits for signals have not ended. One of them has usually woken the job, and the others are pending.

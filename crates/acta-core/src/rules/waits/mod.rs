@@ -6,6 +6,7 @@
 mod children;
 mod commits;
 mod excerpt;
+mod inbox;
 mod known;
 mod outcomes;
 mod patches;
@@ -36,6 +37,7 @@ pub use self::pending::{PendingWait, suspension};
 pub use self::question::{Deadline, FailedTry, OutcomesNote, WaitAnswer, WaitCall, WaitQuestion};
 pub use self::replays::replay_warning;
 pub use self::retries::PlannedRetry;
+pub use self::signals::unread_in_log;
 use crate::interface::Store;
 use crate::model::steps::{StepName, short};
 use crate::value::{Error, JobId, Json, Result, Timestamp};
@@ -74,6 +76,7 @@ impl<'s> Resolver<'s> {
         match question {
             WaitQuestion::Sleep { call, until } => self.sleep(call, until.from(now)),
             WaitQuestion::Signal { call, signal, until } => self.signal(call, signal, until.map(|at| at.from(now))),
+            WaitQuestion::Inbox { call, signal } => self.inbox(call, signal),
             WaitQuestion::Retry(failed) => self.retry(failed),
             WaitQuestion::Unseen { children, seen } => Ok(Self::unseen(*children, *seen)),
             WaitQuestion::Children { call, spawned } => self.children(call, *spawned),
@@ -89,6 +92,11 @@ impl<'s> Resolver<'s> {
 
     fn names(&self) -> impl Iterator<Item = StepName<'s>> + use<'s> {
         self.all().keys().map(|name| StepName::parse(name))
+    }
+
+    /// Whether the job's waits save which entries they take. Release 0.2 and robots that wait by themselves do not.
+    fn binds_entries(&self) -> bool {
+        self.names().any(|name| matches!(name, StepName::Begun(_) | StepName::Inbox(_)))
     }
 
     fn has(&self, name: StepName<'_>) -> bool {

@@ -24,10 +24,10 @@ impl Resolver<'_> {
     }
 
     fn has_been_further(&self, ahead: &[String]) -> Result<bool> {
-        // Earlier releases save no deadlines, so the log is the only trace of their waits.
-        let has_deadlines = LazyCell::new(|| self.names().any(|name| matches!(name, StepName::Begun(_))));
+        // Otherwise the log is the only trace of the job's waits.
+        let binds_entries = LazyCell::new(|| self.binds_entries());
         for step in ahead.iter().map(|name| StepName::parse(name)) {
-            let counts = step.marks_a_place() && !(matches!(step, StepName::Entry(_)) && *has_deadlines);
+            let counts = step.marks_a_place() && !(matches!(step, StepName::Entry(_)) && *binds_entries);
             if counts && !self.is_skipped(step)? && !self.is_replaced(step)? {
                 return Ok(true);
             }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{Lookup, PendingWait, TentativeStep};
+use crate::interface::Take;
 use crate::model::steps::{MAX_NAME, short};
 use crate::model::{Backoff, ChildCounts, Span, bounded};
 use crate::value::{Error, Json, Label, Name, Result, Timestamp};
@@ -47,6 +48,13 @@ pub enum WaitQuestion {
         signal: Name,
         /// Its timeout, unless an earlier run has begun the wait.
         until: Option<Deadline>,
+    },
+    /// A call for the signals of one name that have arrived. It never waits.
+    Inbox {
+        /// Which call it is.
+        call: WaitCall,
+        /// The name of the signals.
+        signal: Name,
     },
     /// A wait for children.
     Children {
@@ -116,7 +124,10 @@ impl WaitQuestion {
     /// The call, if the question is about a wait.
     pub fn call(&self) -> Option<&WaitCall> {
         match self {
-            Self::Sleep { call, .. } | Self::Signal { call, .. } | Self::Children { call, .. } => Some(call),
+            Self::Sleep { call, .. }
+            | Self::Signal { call, .. }
+            | Self::Inbox { call, .. }
+            | Self::Children { call, .. } => Some(call),
             _ => None,
         }
     }
@@ -126,6 +137,7 @@ impl WaitQuestion {
         let (kind, call, signal) = match self {
             Self::Sleep { call, .. } => ("sleep", call, ""),
             Self::Signal { call, signal, .. } => ("signal", call, signal.as_str()),
+            Self::Inbox { call, signal } => ("inbox", call, signal.as_str()),
             Self::Children { call, .. } => ("children", call, ""),
             _ => return None,
         };
@@ -244,6 +256,12 @@ pub struct WaitAnswer {
     /// The value of `entry`, if the request had `collect`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entry_value: Option<Json>,
+    /// For `inbox`: the saved steps that have the signals' payloads, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub entries: Vec<String>,
+    /// The values of `entries`. An answer that is known in advance leaves them out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub entry_values: Vec<Json>,
     /// The children that the wait covers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub children: Option<ChildCounts>,
@@ -276,6 +294,9 @@ pub struct WaitAnswer {
     pub is_new: bool,
     /// The saved steps that the run has now reached.
     pub reached: Vec<String>,
+    /// There is no answer yet: make this take, and ask again.
+    #[serde(skip)]
+    pub take: Option<Take>,
     /// What [`WaitAnswer::complete`] has to read.
     #[serde(skip)]
     pub(super) lookup: Option<Lookup>,

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{PendingWait, Resolver, WaitAnswer, WaitCall};
+use super::{PendingWait, Resolver, SavedSteps, WaitAnswer, WaitCall};
+use crate::interface::Signal;
 use crate::model::steps::{StepKind, StepName, short};
 use crate::model::waits::{is_reserved, signal_of};
-use crate::value::{Error, Name, Result, Timestamp};
+use crate::value::{Error, Json, Name, Result, Timestamp};
 
 /// A job with more free entries than this gets signals that it never takes. Listing them in each note would add up.
 const MAX_BOOKMARKED: usize = 16;
@@ -15,12 +16,12 @@ const MAX_BOOKMARKED: usize = 16;
 /// An entry of the log, without its payload.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Entry {
-    signal: String,
+pub(super) struct Entry {
+    pub(super) signal: String,
     #[serde(default)]
-    timed_out: bool,
+    pub(super) timed_out: bool,
     #[serde(skip)]
-    number: usize,
+    pub(super) number: usize,
     #[serde(skip)]
     step: String,
     #[serde(skip)]
@@ -44,11 +45,40 @@ struct Bookmark {
     free: Vec<usize>,
 }
 
+impl End {
+    /// `free` has the entries that stay free in a log of this `length`.
+    pub(super) fn new(step: String, length: usize, free: Vec<usize>) -> Self {
+        Self { step, bookmark: (1..=MAX_BOOKMARKED).contains(&free.len()).then_some(Bookmark { length, free }) }
+    }
+}
+
+pub(super) fn check_not_reserved(signal: &Name) -> Result<()> {
+    if is_reserved(signal.as_str()) {
+        return Err(Error::invalid("signal", signal.as_str(), "is reserved for the ledger; choose another name"));
+    }
+    Ok(())
+}
+
+/// The signals that have woken a job, and that no wait has taken since.
+pub fn unread_in_log(steps: &SavedSteps) -> Result<Vec<Signal>> {
+    #[derive(Deserialize)]
+    struct Logged {
+        signal: Name,
+        payload: Json,
+    }
+    let (resolver, mut unread) = (Resolver::new(steps, Timestamp::default()), Vec::new());
+    if resolver.binds_entries() {
+        for entry in resolver.free_entries()?.1.iter().filter(|entry| !entry.timed_out) {
+            let logged = resolver.get(StepName::parse(&entry.step))?;
+            unread.extend(logged.map(|Logged { signal, payload }| Signal { name: signal, payload }));
+        }
+    }
+    Ok(unread)
+}
+
 impl Resolver<'_> {
     pub(super) fn signal(&mut self, call: &WaitCall, signal: &Name, asked: Option<Timestamp>) -> Result<WaitAnswer> {
-        if is_reserved(signal.as_str()) {
-            return Err(Error::invalid("signal", signal.as_str(), "is reserved for the ledger; choose another name"));
-        }
+        check_not_reserved(signal)?;
         let mut id = call.signal_id(signal)?;
         if [StepName::Ended(&id), StepName::Begun(&id)].map(|step| self.has(step)) == [false, false] {
             id = self.take_over_signal(call, &id, signal.as_str())?.unwrap_or(id);
@@ -63,10 +93,9 @@ impl Resolver<'_> {
             return Ok(WaitAnswer { pending, is_new, ..WaitAnswer::reaching(begun) });
         };
         self.note_place(call, begun)?;
-        let free: Vec<_> = free.iter().filter(|entry| entry.step != step).map(|entry| entry.number).collect();
-        let bookmark =
-            (self.keeps_bookmarks && (1..=MAX_BOOKMARKED).contains(&free.len())).then_some(Bookmark { length, free });
-        let end = self.keep(StepName::Ended(&id), End { step, bookmark })?;
+        let left = free.iter().filter(|entry| self.keeps_bookmarks && entry.step != step);
+        let left = left.map(|entry| entry.number).collect();
+        let end = self.keep(StepName::Ended(&id), End::new(step, length, left))?;
         Ok(WaitAnswer { is_new, ..ended(&id, end) })
     }
 
@@ -89,7 +118,7 @@ impl Resolver<'_> {
     }
 
     /// The length of the log, and its entries that no wait has taken, oldest first.
-    fn free_entries(&self) -> Result<(usize, Vec<Entry>)> {
+    pub(super) fn free_entries(&self) -> Result<(usize, Vec<Entry>)> {
         let length = self.last(StepKind::Entry).map_or(0, |(_, count)| count);
         let bookmark = match self.last(StepKind::End) {
             // Each wait has taken one entry. If there were no more by then, they have left none free.

@@ -464,6 +464,12 @@ impl Rows for PgRows<'_> {
         found.iter().map(|row| Ok((get(row, 0)?, codec::json(row, 1)?))).collect()
     }
 
+    fn step(&mut self, row: u64, name: &str) -> Result<Option<Json>> {
+        let (names, kinds) = (vec![name], Vec::<i16>::new());
+        let params = params![row.cast_signed() => INT8, names => TEXT_ARRAY, kinds => INT2_ARRAY];
+        self.db()?.first(statement!("find_steps"), params)?.map(|found| codec::json(&found, 1)).transpose()
+    }
+
     fn step_names(&mut self, row: u64) -> Result<Vec<String>> {
         if !self.known.step_names.contains_key(&row) {
             self.load_step_names(row)?;

@@ -2,15 +2,41 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::interface::{Life, LifeParts, TimedStep};
+use acta_core::interface::{Life, LifeParts, Signal, TimedStep};
 use acta_core::model::steps::{CallId, StepName};
 use acta_core::model::{Entry, EntryTimes, EventKind};
-use acta_core::{JobId, Label, Result, StoreExt as _, Timestamp};
+use acta_core::rules::waits::unread_in_log;
+use acta_core::{Job, JobId, Label, Result, StoreExt as _, Timestamp};
 
 use crate::ops::{HistoryEntry, Jobs};
 
+impl Jobs {
+    /// The signals that a job's handler has not taken. Those of one name are in the order of their arrival.
+    ///
+    /// A signal can arrive after the handler's last look, so ask once the job has finished.
+    pub async fn unread_signals(&self, id: &JobId) -> Result<Vec<Signal>> {
+        let store = self.ledger.store();
+        let mut unread = unread_in_log(&store.steps(id.clone()).await?.into_iter().collect())?;
+        unread.extend(store.life(id.clone(), LifeParts::Signals).await?.signals);
+        for signal in &mut unread {
+            signal.payload = self.ledger.encryption().decrypt(&signal.payload)?;
+        }
+        Ok(unread)
+    }
+}
+
 #[doc(hidden)]
 impl Jobs {
+    /// The unread signals of a job that has finished with this history. Most jobs got none, and need no read.
+    pub async fn signals_left<'h>(
+        &self,
+        job: &Job,
+        mut history: impl Iterator<Item = &'h Entry>,
+    ) -> Result<Vec<Signal>> {
+        let may_have_any = job.standing.state.is_final() && history.any(|entry| entry.event == EventKind::Signalled);
+        if may_have_any { self.unread_signals(&job.identity.id).await } else { Ok(Vec::new()) }
+    }
+
     /// A job's history and steps, with their times.
     pub async fn life(&self, id: &JobId, parts: LifeParts) -> Result<Life> {
         let mut life = self.ledger.store().life(id.clone(), parts).await?;

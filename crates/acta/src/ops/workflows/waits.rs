@@ -38,6 +38,13 @@ impl Jobs {
     ) -> Result<WaitAnswer> {
         let (id, store) = (&job.identity.id, &**self.ledger.store());
         let (mut answer, mut excerpt) = self.resolve_and_save(queue, job, &claimant, question).await?;
+        let amend = |amendment| store.amend(Amendments::new(queue.clone(), vec![(id.clone(), amendment)]));
+        if let Some(take) = answer.take.take() {
+            amend(Amendment::TakeSignals { claimant: claimant.clone(), take }).await?.remove(0)?;
+            let (mut taken, _) = self.resolve_and_save(queue, job, &claimant, question).await?;
+            taken.is_new = true;
+            return Ok(taken);
+        }
         // A remote robot can take a signal only by settling.
         if let (WaitQuestion::Signal { signal, .. }, Some(pending)) = (question, &answer.pending)
             && collects
@@ -46,7 +53,7 @@ impl Jobs {
             // The resolver would ignore a timeout that is early by this clock.
             let until = pending.until.filter(|until| *until <= self.time_of(job));
             let collect = Amendment::CollectSignal { claimant: claimant.clone(), name: signal.clone(), until };
-            if store.amend(Amendments::new(queue.clone(), vec![(id.clone(), collect)])).await?.remove(0)?.changed {
+            if amend(collect).await?.remove(0)?.changed {
                 let is_new = answer.is_new;
                 (answer, excerpt) = self.resolve_and_save(queue, job, &claimant, question).await?;
                 answer.is_new = is_new;
@@ -91,7 +98,8 @@ impl Jobs {
     /// that reads that step fails.
     pub async fn known_waits(&self, job: &JobView, steps: &SavedSteps) -> Result<BTreeMap<String, KnownWait>> {
         let unread = if has_parallel_signal_waits(steps) {
-            Some(self.life(job.id(), LifeParts::Signals).await?.signals)
+            let signals = self.life(job.id(), LifeParts::SignalNames).await?.signals;
+            Some(signals.iter().map(|signal| signal.name.to_string()).collect())
         } else {
             None
         };

@@ -41,8 +41,10 @@ fn a_token_follows_only_the_jobs_that_it_has_added() {
         for (adder, token) in tokens.iter().enumerate() {
             let added = send(token, "POST Q/items", r#"{"items": [{}]}"#).json;
             let path = format!("GET /jobs/{}", added["items"][0]["id"].as_str().unwrap());
-            for (reader, token) in tokens.iter().enumerate() {
-                let answer = send(token, &format!("{path}?wait=10ms"), "");
+            for ((reader, token), rest) in
+                tokens.iter().enumerate().flat_map(|of| [(of, "?wait=10ms"), (of, "/signals")])
+            {
+                let answer = send(token, &format!("{path}{rest}"), "");
                 assert_eq!(answer.status, if adder == reader && adder < 2 { 200 } else { 403 }, "{answer:?}");
                 assert!(!answer.text.contains("follower"));
             }
@@ -55,6 +57,23 @@ fn a_token_follows_only_the_jobs_that_it_has_added() {
         assert_eq!(send(&format!("Bearer {}", desk.token), &format!("GET /jobs/{}", id.trim()), "").status, 200);
         assert_eq!(send(&tokens[2], "POST Q/items", r#"{"items": [{"follower": "one"}]}"#).status, 400);
     }
+}
+
+#[test]
+fn a_finished_job_shows_its_unread_signals() {
+    let fixture = Fixture::new();
+    let server = Served::start(&fixture, &[]);
+    let id = server.ok("POST Q/items", r#"{"items": [{}]}"#)["items"][0]["id"].as_str().unwrap().to_owned();
+    server.ok(&format!("POST /jobs/{id}/signal"), r#"{"name": "say", "payload": "<b>late"}"#);
+    let (show, page) = (format!("jobs show {id}"), || server.send(&format!("GET /ui/jobs/{id}"), &[], "").text);
+    assert!(!fixture.ok(&show).contains("unread") && !page().contains("Unread signals"), "it may still take it");
+    fixture.ok(&format!("jobs cancel {id}"));
+    let unread = json!([{"name": "say", "payload": "<b>late"}]);
+    assert_eq!(server.ok(&format!("GET /jobs/{id}/signals"), "")["items"], unread);
+    let shown: serde_json::Value = serde_json::from_str(&fixture.ok(&format!("{show} --json"))).unwrap();
+    assert_eq!((&shown["id"], &shown["unreadSignals"]), (&json!(id), &unread));
+    assert!(fixture.ok(&show).contains(r#"unread       signal say "<b>late""#));
+    assert!(page().contains("Unread signals") && !page().contains("<b>late"));
 }
 
 #[test]

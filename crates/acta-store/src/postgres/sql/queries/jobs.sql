@@ -107,8 +107,8 @@ FROM (SELECT $2, cardinality($1::text[])::text UNION ALL SELECT 'acta', unnest($
 -- name: now
 SELECT acta._now(NULL)
 
--- name: signal_names
-SELECT DISTINCT g.name FROM acta.signals g WHERE g.job = $1
+-- name: signals
+SELECT g.name, CASE WHEN $2 THEN g.payload ELSE 'null' END FROM acta.signals g WHERE g.job = $1 ORDER BY g.signal + 0
 
 -- name: pop_signal
 DELETE FROM acta.signals

@@ -70,8 +70,8 @@ WHERE j.job = ?1
 -- name: first_signal
 SELECT name FROM acta_signals WHERE signal = (SELECT min(signal + 0) FROM acta_signals WHERE job = ?1)
 
--- name: signal_names
-SELECT name FROM acta_signals WHERE job = ?1
+-- name: signals
+SELECT name, iif(?2, payload, 'null') FROM acta_signals WHERE job = ?1 ORDER BY signal + 0
 
 -- name: pop_signal
 DELETE FROM acta_signals

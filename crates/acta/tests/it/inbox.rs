@@ -1,0 +1,142 @@
+//! Signals that a handler takes without waiting, and those that it leaves unread.
+
+use std::time::Duration;
+
+use acta::ops::{JobAction, Restart};
+use acta::{Context, JobError, State, Worker};
+use acta_core::JobId;
+use serde_json::{Value, json};
+
+use crate::common::{Bench, Order, drain};
+
+on_every_store! {
+    each_take_gets_the_signals_that_have_arrived_and_a_replay_gets_the_same,
+    a_wait_and_a_take_never_get_the_same_signal,
+    a_take_gets_the_signal_of_a_wait_that_a_deploy_has_removed,
+    a_signal_that_has_woken_a_cancelled_job_is_unread,
+    a_restart_from_a_take_discards_its_signals,
+    a_patch_after_a_skipped_take_is_new,
+}
+
+fn worker(bench: &Bench) -> Worker {
+    Worker::new(&bench.direct, "orders")
+}
+
+async fn add(bench: &Bench) -> JobId {
+    bench.direct.prepare(&Order::new(1)).max_attempts(1).enqueue().await.unwrap().id
+}
+
+async fn say(bench: &Bench, id: &JobId, numbers: impl IntoIterator<Item = u32>) {
+    for number in numbers {
+        bench.direct.signal(id, "say", &number).await.unwrap();
+    }
+}
+
+async fn take(context: &Context) -> Result<Vec<u32>, JobError> {
+    context.named("inbox").take_signals("say").await
+}
+
+async fn wait(context: &Context) -> Result<Option<u32>, JobError> {
+    context.named("next").wait_signal("say", None).await
+}
+
+async fn rest(context: &Context) -> Result<(), JobError> {
+    context.named("rest").sleep(Duration::from_mins(1)).await
+}
+
+async fn output(bench: &Bench, id: &JobId) -> Value {
+    serde_json::from_str(bench.item(id).await.output.unwrap().as_str()).unwrap()
+}
+
+async fn unread(bench: &Bench, id: &JobId) -> Value {
+    json!(bench.direct.jobs().unread_signals(id).await.unwrap())
+}
+
+async fn each_take_gets_the_signals_that_have_arrived_and_a_replay_gets_the_same(bench: Bench) {
+    let handler = async |_: Order, context: Context| {
+        let (first, second) = (take(&context).await?, take(&context).await?);
+        rest(&context).await?;
+        Ok::<_, JobError>([first, second, take(&context).await?])
+    };
+    let id = add(&bench).await;
+    say(&bench, &id, [1]).await;
+    bench.direct.signal(&id, "other", &"late").await.unwrap();
+    say(&bench, &id, [2]).await;
+    drain(worker(&bench).handle(handler)).await;
+    say(&bench, &id, [3]).await;
+    bench.pass(61);
+    drain(worker(&bench).handle(handler)).await;
+    assert_eq!(output(&bench, &id).await, json!([[1, 2], [], [3]]));
+    assert_eq!(unread(&bench, &id).await, json!([{ "name": "other", "payload": "late" }]));
+}
+
+async fn a_wait_and_a_take_never_get_the_same_signal(bench: Bench) {
+    let handler = async |_: Order, context: Context| {
+        Ok::<_, JobError>((wait(&context).await?, take(&context).await?, wait(&context).await?, take(&context).await?))
+    };
+    let id = add(&bench).await;
+    for numbers in [&[][..], &[1, 2, 3], &[4, 5]] {
+        say(&bench, &id, numbers.iter().copied()).await;
+        drain(worker(&bench).handle(handler)).await;
+    }
+    assert_eq!(output(&bench, &id).await, json!([1, [2, 3], 4, [5]]));
+    assert_eq!(unread(&bench, &id).await, json!([]));
+}
+
+async fn a_take_gets_the_signal_of_a_wait_that_a_deploy_has_removed(bench: Bench) {
+    let id = add(&bench).await;
+    drain(worker(&bench).handle(async |_: Order, context: Context| wait(&context).await)).await;
+    say(&bench, &id, [1, 2]).await;
+    bench.direct.signal(&id, "other", &3).await.unwrap();
+    drain(worker(&bench).handle(async |_: Order, context: Context| {
+        // This take leaves the signal that has woken the job free.
+        let other = context.named("other").take_signals::<u32>("other").await?;
+        Ok::<_, JobError>([other, take(&context).await?, take(&context).await?])
+    }))
+    .await;
+    assert_eq!(output(&bench, &id).await, json!([[3], [1, 2], []]));
+}
+
+async fn a_signal_that_has_woken_a_cancelled_job_is_unread(bench: Bench) {
+    let id = add(&bench).await;
+    drain(worker(&bench).handle(async |_: Order, context: Context| wait(&context).await)).await;
+    say(&bench, &id, [1, 2]).await;
+    bench.direct.cancel(&id).await.unwrap();
+    assert_eq!(unread(&bench, &id).await, json!([{ "name": "say", "payload": 1 }, { "name": "say", "payload": 2 }]));
+}
+
+async fn a_restart_from_a_take_discards_its_signals(bench: Bench) {
+    let handler = async |_: Order, context: Context| {
+        let first = take(&context).await?;
+        rest(&context).await?;
+        let second = take(&context).await?;
+        if second.contains(&2) { Err(JobError::system("not this one")) } else { Ok([first, second]) }
+    };
+    let id = add(&bench).await;
+    for numbers in [&[1][..], &[2, 3]] {
+        say(&bench, &id, numbers.iter().copied()).await;
+        drain(worker(&bench).handle(handler)).await;
+        bench.pass(61);
+    }
+    assert_eq!(bench.state(&id).await, State::Failed);
+    bench.direct.jobs().apply(&id, JobAction::restart(Restart::default().from_step("inbox#2"))).await.unwrap();
+    say(&bench, &id, [4]).await;
+    drain(worker(&bench).handle(handler)).await;
+    assert_eq!(output(&bench, &id).await, json!([[1], [4]]));
+}
+
+async fn a_patch_after_a_skipped_take_is_new(bench: Bench) {
+    let id = add(&bench).await;
+    say(&bench, &id, [1]).await;
+    drain(worker(&bench).handle(async |_: Order, context: Context| {
+        context.step("turn", async || take(&context).await).await?;
+        Err::<(), _>(JobError::system("needs a patch"))
+    }))
+    .await;
+    bench.direct.jobs().apply(&id, JobAction::restart(Restart::default())).await.unwrap();
+    drain(worker(&bench).handle(async |_: Order, context: Context| {
+        Ok::<_, JobError>((context.step("turn", async || take(&context).await).await?, context.patched("new").await?))
+    }))
+    .await;
+    assert_eq!(output(&bench, &id).await, json!([[1], true]));
+}
