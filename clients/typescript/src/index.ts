@@ -50,6 +50,7 @@ export type {
 } from "./model/job.js";
 export { JobFailedError } from "./model/job.js";
 export type { Stored } from "./model/json.js";
+export type { AnySignals, Signal, SignalName, SignalPayload } from "./model/signals.js";
 export type { Duration, Time } from "./model/time.js";
 export type { KeyOptions } from "./producing/lookup.js";
 export type { Schedule, ScheduleOptions } from "./producing/schedules.js";

@@ -29,7 +29,7 @@ from ._model.errors import (
 from ._model.job import Added, Failure, Job, Staged
 from ._model.remainder import Remainder
 from ._model.wire import FOREVER
-from ._model.workflow import ChildCounts, Graph, GraphEdge, GraphNode, JobResult, LinkStatus, Retried, Spawned
+from ._model.workflow import ChildCounts, Graph, GraphEdge, GraphNode, JobResult, LinkStatus, Retried, Signal, Spawned
 from ._producing.schedule import Schedule, ScheduleOptions
 from ._version import __version__
 from ._worker.async_item import AsyncChildren, AsyncItem
@@ -79,6 +79,7 @@ __all__ = [
     "Retried",
     "Schedule",
     "ScheduleOptions",
+    "Signal",
     "Spawned",
     "Staged",
     "StepTimedOut",

@@ -11,6 +11,7 @@ import type { ChildCounts, Graph, Job, JobRef, LinkedJob, LinkStatus, Retried } 
 import { isFinished, JobFailedError, toChildCounts, toJob, toLinkedJob } from "../model/job.js";
 import { encode, type Stored, withMember } from "../model/json.js";
 import { checkFlag, jobPath, keyHeader } from "../model/names.js";
+import type { Signal, SignalName, SignalPayload } from "../model/signals.js";
 import { type Duration, limitMs } from "../model/time.js";
 import type { Wire } from "../model/wire.js";
 import { Announcer } from "../private-server/announcer.js";
@@ -118,7 +119,12 @@ export interface ActionOptions extends CallOptions {
 
 const OPTIONS = ["url", "token", "ca", "timeout", "outbox", "relay", "wake", "logger", "middleware", "encrypt"];
 
-type Of<Input, Result = unknown> = JobDefinition<Input, Result, unknown>;
+type Of<Input, Result = unknown, Signals = unknown> = JobDefinition<Input, Result, unknown, Signals>;
+
+type SignalOptions = KeyOptions & { idempotencyKey?: string | undefined };
+type SignalArguments<Payload> = undefined extends Payload
+  ? [payload?: Payload, options?: SignalOptions]
+  : [payload: Payload, options?: SignalOptions];
 
 /**
  * A connection to a ledger. Make one and share it. It does not keep an idle process alive.
@@ -176,17 +182,17 @@ export class Client {
   }
 
   /** Adds one job. The result can stand for its id in any other call. */
-  enqueue<Input, Result>(
-    job: Of<Input, Result>,
+  enqueue<Input, Result, Signals = unknown>(
+    job: Of<Input, Result, Signals>,
     payload: NoInfer<Input>,
     options?: JobOptions & EnqueueOptions,
-  ): Promise<Added<Result>>;
+  ): Promise<Added<Result, Signals>>;
   /** Adds one job in your transaction. */
-  enqueue<Input, Result>(
-    job: Of<Input, Result>,
+  enqueue<Input, Result, Signals = unknown>(
+    job: Of<Input, Result, Signals>,
     payload: NoInfer<Input>,
     options: JobOptions & TransactionOptions,
-  ): Promise<Added<Result> | Staged>;
+  ): Promise<Added<Result, Signals> | Staged>;
   enqueue(
     job: JobDefinition,
     payload: unknown,
@@ -196,17 +202,17 @@ export class Client {
   }
 
   /** Adds all items or none, up to 32 MiB in total. */
-  enqueueMany<Input, Result>(
-    job: Of<Input, Result>,
+  enqueueMany<Input, Result, Signals = unknown>(
+    job: Of<Input, Result, Signals>,
     items: Iterable<Item<NoInfer<Input>>>,
     options?: EnqueueOptions,
-  ): Promise<Added<Result>[]>;
+  ): Promise<Added<Result, Signals>[]>;
   /** Adds all items in your transaction. */
-  enqueueMany<Input, Result>(
-    job: Of<Input, Result>,
+  enqueueMany<Input, Result, Signals = unknown>(
+    job: Of<Input, Result, Signals>,
     items: Iterable<Item<NoInfer<Input>>>,
     options: TransactionOptions,
-  ): Promise<(Added<Result> | Staged)[]>;
+  ): Promise<(Added<Result, Signals> | Staged)[]>;
   enqueueMany(
     job: JobDefinition,
     items: Iterable<Item<unknown>>,
@@ -336,15 +342,15 @@ export class Client {
   }
 
   /**
-   * Sends a signal for `waitForSignal` to a job, given by its id or {@link KeyOptions | key}. A job gets at most one
-   * signal for each `idempotencyKey`, which is random by default.
+   * Sends a signal for `waitForSignal` or `takeSignals` to a job, given by its id or {@link KeyOptions | key}. A job gets
+   * at most one signal for each `idempotencyKey`, which is random by default.
    */
-  async signal(
-    job: string | JobRef,
-    name: string,
-    payload?: unknown,
-    options: KeyOptions & { idempotencyKey?: string | undefined } = {},
-  ): Promise<void> {
+  signal<Signals, Name extends SignalName<Signals>>(
+    job: string | JobRef<unknown, Signals>,
+    name: Name,
+    ...rest: SignalArguments<SignalPayload<NoInfer<Signals>, NoInfer<Name>>>
+  ): Promise<void>;
+  async signal(job: string | JobRef, name: string, payload?: unknown, options: SignalOptions = {}): Promise<void> {
     refuseUnknown(options, ["idempotencyKey", ...KEY_OPTIONS]);
     const keyed = { "idempotency-key": keyHeader(options.idempotencyKey ?? randomUUID()) };
     const json = encode("payload", payload);
@@ -354,6 +360,19 @@ export class Client {
       const body = withMember({ name }, "payload", this.#http.cipher.encrypt("payload", json, id));
       return this.#http.send({ method: "POST", path: `${jobPath(id)}/signal`, headers, body }, scope);
     });
+  }
+
+  /**
+   * Lists the signals that the handler of a job, given by its id or {@link KeyOptions | key}, has not taken. Those of one
+   * name are in the order of their arrival. One can arrive after the handler's last look, so ask once the job has finished.
+   */
+  async unreadSignals(job: string | JobRef, options: KeyOptions = {}): Promise<Signal[]> {
+    refuseUnknown(options, KEY_OPTIONS);
+    const { body } = await withJobId(this.#http, job, options, (id, headers, scope) =>
+      this.#http.send<Page<Wire<"Signal">>>({ ...get(`${jobPath(id)}/signals`), headers }, scope),
+    );
+    const { cipher } = this.#http;
+    return body.items.map(({ name, payload }) => ({ name, payload: cipher.decrypt(`the signal "${name}"`, payload) }));
   }
 
   /** Lists the children that a job awaits, in the order in which it spawned them. */

@@ -645,6 +645,10 @@ export interface components {
             until?: components["schemas"]["Timestamp"] | null;
             waits?: components["schemas"]["PendingWait"][];
         };
+        Signal: {
+            name: components["schemas"]["Name"];
+            payload: components["schemas"]["Json"];
+        };
         Span: string;
         Spawned: {
             children: number;
@@ -707,8 +711,10 @@ export interface components {
         };
         WaitAnswer: {
             children?: components["schemas"]["ChildCounts"];
+            entries?: string[];
             entry?: string;
             entryValue?: components["schemas"]["Json"];
+            entryValues?: components["schemas"]["Json"][];
             isFinal?: boolean;
             isNew?: boolean;
             open?: string[];
@@ -735,6 +741,10 @@ export interface components {
             kind: "signal";
             signal: components["schemas"]["Name"];
             until?: components["schemas"]["Deadline"] | null;
+        } | {
+            call: components["schemas"]["WaitCall"];
+            kind: "inbox";
+            signal: components["schemas"]["Name"];
         } | {
             call: components["schemas"]["WaitCall"];
             kind: "children";

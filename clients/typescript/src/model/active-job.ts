@@ -10,6 +10,7 @@ import type { CallOptions } from "../runtime/bounds.js";
 import type { Connection } from "../transaction/connection.js";
 import type { ChildCounts, FinalFailure, LinkedJob, LinkStatus } from "./job.js";
 import type { Stored } from "./json.js";
+import type { AnySignals, SignalName, SignalPayload } from "./signals.js";
 import type { Duration, Time } from "./time.js";
 
 /** What a step's function gets. */
@@ -120,7 +121,7 @@ export interface Children {
  * A call after the handler has returned is refused. If nothing catches that, as in `forEach(async …)`, the job fails
  * with the code `not-awaited`, unless it has its outcome already.
  */
-export interface ActiveJob<Payload = unknown> {
+export interface ActiveJob<Payload = unknown, Signals = AnySignals> {
   readonly id: string;
   /** With a schema, the validator's output. Middleware sees the stored payload first, and may replace it. */
   payload: Payload;
@@ -247,16 +248,26 @@ export interface ActiveJob<Payload = unknown> {
    */
   holdLimit(until: Time, options?: HoldOptions): Promise<never>;
 
-  /** Like `sleep`, until a signal arrives. Returns its payload, whose type is not checked. */
-  waitForSignal<Signal = unknown>(
-    signal: string,
+  /** Like `sleep`, until a signal arrives. Returns its payload, whose type is not checked when it arrives. */
+  waitForSignal<Signal = unknown, Name extends SignalName<Signals> = SignalName<Signals>>(
+    signal: Name,
     options: WaitOptions & { timeout?: undefined },
-  ): Promise<Stored<Signal>>;
+  ): Promise<Stored<SignalPayload<Signals, Name, Signal>>>;
   /** Returns `undefined` if the signal has not arrived after `timeout`. */
-  waitForSignal<Signal = unknown>(
-    signal: string,
+  waitForSignal<Signal = unknown, Name extends SignalName<Signals> = SignalName<Signals>>(
+    signal: Name,
     options: WaitOptions & { timeout?: Duration | undefined },
-  ): Promise<Stored<Signal> | undefined>;
+  ): Promise<Stored<SignalPayload<Signals, Name, Signal>> | undefined>;
+
+  /**
+   * Returns the payloads of the signals of this name that have arrived, oldest first, without waiting. Later runs get
+   * the same ones here, even if there were none. One call takes up to 1,000 signals or 16 MiB. Like a wait, it cannot
+   * be inside a step.
+   */
+  takeSignals<Signal = unknown, Name extends SignalName<Signals> = SignalName<Signals>>(
+    signal: Name,
+    options: WaitOptions,
+  ): Promise<Stored<SignalPayload<Signals, Name, Signal>>[]>;
 
   /**
    * False if an earlier run went past this place before the call was added, and otherwise true. The answer is saved.

@@ -12,12 +12,15 @@ export type JobState = Wire<"State">;
 export type LinkStatus = Wire<"LinkStatus">;
 
 declare const RESULT: unique symbol;
+declare const SIGNALS: unique symbol;
 
-/** A job's id, with the type of its result. */
-export interface JobRef<Result = unknown> {
+/** A job's id, with the types of its result and its signals. */
+export interface JobRef<Result = unknown, Signals = unknown> {
   readonly id: string;
   /** Exists only in the type. */
   readonly [RESULT]?: Result;
+  /** Exists only in the type. */
+  readonly [SIGNALS]?: Signals;
 }
 
 /** A job's latest failure. */

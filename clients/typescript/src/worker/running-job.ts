@@ -160,6 +160,13 @@ class RunningJob implements ActiveJob {
     });
   }
 
+  takeSignals<Payload>(signal: string, options: Partial<WaitOptions> = {}): Promise<Payload[]> {
+    return this.#wait(options, async () => {
+      refuseUnknown(options, ["step"]);
+      return (await this.#durable.waits.inbox(signal, options.step)) as Payload[];
+    });
+  }
+
   patched(name: string): Promise<boolean> {
     return this.#run.track(() => this.#durable.waits.patched(name).catch((error) => this.#run.refuseCall(error)));
   }

@@ -11,7 +11,7 @@ from .._attachments.download import Downloads
 from .._hooks.middleware import Middleware, chain_of_client
 from .._model.job import Job
 from .._model.wire import FOREVER, Duration, seconds
-from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
+from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried, Signal
 from .._producing import keys, operations
 from .._producing import schedule as _schedule
 from .._producing.following import Follower
@@ -205,11 +205,18 @@ class Client(BaseClient):
         idempotency_key: str | None = None,
         queue: str | BaseQueue | None = None,
     ) -> None:
-        """Send a signal for `Item.wait_signal`. A job gets at most one signal for each `idempotency_key`.
+        """Send a signal for `Item.wait_signal` or `take_signals`. A job gets at most one for each `idempotency_key`.
 
         The request is retried only if it has such a key. `job_id` may be the job's key, as in `result`.
         """
         self._http.run(keys.signal(self._cipher, Target(job_id, queue), name, payload, idempotency_key))
+
+    def unread_signals(self, job_id: str, *, queue: str | BaseQueue | None = None) -> list[Signal]:
+        """List the signals that a job's handler has not taken. Those of one name are in the order of their arrival.
+
+        One can arrive after the handler's last look, so ask once the job has finished. `job_id` may be the job's key.
+        """
+        return self._http.run(keys.unread_signals(self._cipher, Target(job_id, queue)))
 
     def children(self, job_id: str, status: LinkStatus | None = None) -> Iterator[JobResult]:
         """List the children that a job awaits, in the order in which it spawned them."""

@@ -11,6 +11,14 @@ LinkStatus = Literal["unfinished", "succeeded", "failed", "cancelled", "missing"
 
 
 @dataclass(frozen=True)
+class Signal:
+    """A signal that was sent to a job."""
+
+    name: str
+    payload: Any
+
+
+@dataclass(frozen=True)
 class Spawned:
     """`ids` has one id for each item, in order.
 

@@ -10,6 +10,7 @@ from .._encryption.cipher import Cipher
 from .._model.errors import ApiError
 from .._model.request import Operation, Request
 from .._model.wire import Duration, bare_names, fields, job_path, qualify, queue_path, seconds, segment
+from .._model.workflow import Signal
 from .._runtime.clock import monotonic
 from . import operations
 from .following import Follower, within_wait
@@ -89,7 +90,7 @@ def result(cipher: Cipher, target: Target, timeout: Duration, request_timeout: f
 
 
 def cancel(target: Target, force: bool, reason: str | None) -> Operation[None]:
-    return _action(target, lambda job_id: operations.action(job_id, "cancel", force=force, reason=reason))
+    return _send(target, lambda job_id: operations.action(job_id, "cancel", force=force, reason=reason))
 
 
 def signal(cipher: Cipher, target: Target, name: str, payload: Any, idempotency_key: str | None) -> Operation[None]:
@@ -100,19 +101,24 @@ def signal(cipher: Cipher, target: Target, name: str, payload: Any, idempotency_
             request.headers, request.is_repeatable = {"Idempotency-Key": segment("key", idempotency_key)}, True
         return request
 
-    return _action(target, request_for)
+    return _send(target, request_for)
 
 
-def _action(target: Target, request_for: Callable[[str], Request]) -> Operation[None]:
+def unread_signals(cipher: Cipher, target: Target) -> Operation[list[Signal]]:
+    found = yield from _send(target, lambda job_id: Request("GET", f"{job_path(job_id)}/signals"))
+    return [Signal(raw["name"], cipher.decrypt(raw["payload"])) for raw in found["items"]]
+
+
+def _send(target: Target, request_for: Callable[[str], Request]) -> Operation[Any]:
     started = monotonic()
 
     def limit(request: Request) -> Request:
         request.started = started
         return request
 
-    def act(job_id: str) -> Operation[None]:
+    def act(job_id: str) -> Operation[Any]:
         request = request_for(job_id)
         request.headers |= target.headers()
-        yield limit(request)
+        return (yield limit(request))
 
     return _on_job(target, act, limit)

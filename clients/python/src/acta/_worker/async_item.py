@@ -147,6 +147,11 @@ class AsyncItem:
     def wait_signal(self, name: str, timeout: Duration = FOREVER, *, step: str) -> Coroutine[Any, Any, Any]:
         return async_waits.resolve(self._attempt, waits.SignalWait(self._attempt, name, timeout, step))
 
+    @misuse.needs_name('item.aio.take_signals("say", step="inbox")')
+    @_must_be_awaited
+    def take_signals(self, name: str, *, step: str) -> Coroutine[Any, Any, list[Any]]:
+        return async_waits.resolve(self._attempt, waits.Inbox(self._attempt, name, step))
+
     @misuse.ends_run
     @_must_be_awaited
     async def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:

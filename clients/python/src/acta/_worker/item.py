@@ -281,6 +281,14 @@ class Item(Job):
         """Like `sleep`, until the signal `name` arrives. Returns its payload or raises TimeoutError."""
         return waits.SignalWait(self._attempt, name, timeout, step).run()
 
+    @misuse.needs_name('item.take_signals("say", step="inbox")')
+    def take_signals(self, name: str, *, step: str) -> list[Any]:
+        """Return the payloads of the signals `name` that have arrived, oldest first, without waiting.
+
+        Later runs get the same ones here, even if there were none. One call takes up to 1,000 signals or 16 MiB.
+        """
+        return waits.Inbox(self._attempt, name, step).run()
+
     @misuse.ends_run
     def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:
         """Let no job start under this job's limit, or its partition, until a time or for a duration of up to 31 days.

@@ -7,12 +7,13 @@ import { setTimeout } from "../../runtime/timers.js";
 import { type Outcome, plain } from "../outcome.js";
 import type { Wait } from "../run.js";
 import type { Journal } from "./journal.js";
+import type { WaitKind } from "./spans.js";
 
 const TICK_MS = 100;
 const MAX_POLL_MS = 10_000;
 
 export interface PendingCall {
-  kind: "sleep" | "signal" | "children";
+  kind: WaitKind;
   pending: Wire<"PendingWait">;
   poll: () => Promise<Wire<"WaitAnswer">>;
 }

@@ -166,7 +166,9 @@ export class Journal {
     try {
       const collect = question.kind === "signal" || undefined;
       const answer = await this.post<Wire<"WaitAnswer">>("waits", { question, collect });
-      if (answer.entry && answer.entryValue) this.keep(answer.entry, this.decrypt(answer.entry, answer.entryValue));
+      const { entry, entryValue, entries = [], entryValues = [] } = answer;
+      if (entry && entryValue) this.keep(entry, this.decrypt(entry, entryValue));
+      for (const [index, name] of entries.entries()) this.keep(name, this.decrypt(name, entryValues[index]));
       return answer;
     } catch (error) {
       throw error instanceof ApiError && error.code === "invalid" ? new ValidationError(error.message) : error;

@@ -9,8 +9,10 @@ import { hasCause, summarize } from "../../model/thrown.js";
 // A scope of their own lets an application filter these many spans.
 const SCOPE = "acta-client/steps";
 
+export type WaitKind = "sleep" | "signal" | "inbox" | "children";
+
 interface TracedWait {
-  kind: "sleep" | "signal" | "children";
+  kind: WaitKind;
   name: string;
   signal: string | undefined;
   until: string | undefined;

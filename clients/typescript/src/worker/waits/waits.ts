@@ -11,7 +11,7 @@ import type { Family } from "./family.js";
 import type { Forks, Use } from "./forks.js";
 import type { Journal } from "./journal.js";
 import type { Races } from "./races.js";
-import { traceWait } from "./spans.js";
+import { traceWait, type WaitKind } from "./spans.js";
 import { stepsOf } from "./step-context.js";
 import type { StepFailures } from "./step-failures.js";
 import { AFTER_PREFIX, labelOf, LOST_PREFIX, SEEN_PREFIX, short } from "./step-names.js";
@@ -19,7 +19,7 @@ import type { Transactions } from "./transactions.js";
 
 /** A call of a wait by the handler. */
 interface Asked {
-  kind: "sleep" | "signal" | "children";
+  kind: WaitKind;
   signal?: string;
   name: string | undefined;
   /** For a wait for children: how many the earlier spawns have added. */
@@ -43,6 +43,7 @@ const RACE_ADVICE = "a wait cannot lose a Promise.race, so give waitForSignal a 
 const EXAMPLES = {
   sleep: 'job.sleep("1h", { step: "pause" })',
   signal: 'job.waitForSignal("paid", { step: "payment" })',
+  inbox: 'job.takeSignals("say", { step: "inbox" })',
   children: 'job.waitForChildren({ step: "children" })',
 };
 
@@ -113,6 +114,13 @@ export class Waits {
     const { entry } = await this.#pass(asked, (call) => ({ kind: "signal", call, signal, until }));
     const { payload, timedOut } = this.journal.get(entry ?? "") as { payload?: unknown; timedOut?: boolean };
     return timedOut ? undefined : (payload ?? null);
+  }
+
+  async inbox(signal: string, name: string | undefined): Promise<unknown[]> {
+    checkName("a signal's name", signal);
+    const asked: Asked = { kind: "inbox", signal, name };
+    const { entries = [] } = await this.#pass(asked, (call) => ({ kind: "inbox", call, signal }));
+    return entries.map((entry) => (this.journal.get(entry) as { payload: unknown }).payload);
   }
 
   /** `outcomes` names the note by which later runs see the same outcomes, even if a child is restarted. */

@@ -233,9 +233,7 @@ class Sleep(Wait[None]):
 
 class SignalWait(Wait[Any]):
     def __init__(self, attempt: Attempt, signal: str, timeout: Duration, step: str) -> None:
-        if not is_name(signal):
-            raise ValueError(f"invalid signal name {signal!r}: use {NAME_RULE}")
-        super().__init__(attempt, step, "signal", signal)
+        super().__init__(attempt, step, "signal", _checked_name(signal))
         self._timeout = timeout
         self._collected: dict[str, Any] | None = None
 
@@ -276,6 +274,23 @@ class SignalWait(Wait[Any]):
         self._check_duration("timeout", self._timeout)
         until = None if to_seconds(self._timeout) == FOREVER else _signed_ms("timeout", self._timeout)
         return {"signal": self._signal, "until": until}
+
+
+class Inbox(Wait[list[Any]]):
+    """It is over as soon as the server has answered."""
+
+    def __init__(self, attempt: Attempt, signal: str, step: str) -> None:
+        super().__init__(attempt, step, "inbox", _checked_name(signal))
+
+    def result(self) -> list[Any]:
+        saved, names = steps.read(self._attempt), self._answer.get("entries", [])
+        # A known answer has no values, because the run has read them with its steps.
+        for name, value in zip(names, self._answer.get("entryValues", []), strict=False):
+            saved[name] = steps.decrypt_step(self._attempt, name, value)
+        return [saved[name]["payload"] for name in names]
+
+    def _question(self) -> dict[str, Any]:
+        return {"signal": self._signal}
 
 
 class ChildrenWait(Wait[Children]):
@@ -329,6 +344,12 @@ def patched(attempt: Attempt, name: str, failures: list[StepFailure], *, is_last
             return None
         history.known[key] = {"answer": answer}
     return bool(history.known[key]["answer"]["patched"])
+
+
+def _checked_name(signal: str) -> str:
+    if not is_name(signal):
+        raise ValueError(f"invalid signal name {signal!r}: use {NAME_RULE}")
+    return signal
 
 
 def _signed_ms(name: str, duration: Duration) -> int:

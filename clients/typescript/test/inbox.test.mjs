@@ -1,0 +1,63 @@
+// Signals that a handler takes without waiting, and those that it leaves unread.
+
+import assert from "node:assert/strict";
+import { encryption } from "acta-client";
+import { startProxy } from "./proxy.mjs";
+import { fixture, sharedServer, test, unique } from "./support.mjs";
+import { oneJob, rest } from "./waiting.mjs";
+
+const server = await sharedServer();
+
+const take = (job) => job.takeSignals("say", { step: "inbox" });
+
+test("each take gets the signals that have arrived, and a replay gets the same", async () => {
+  const { client, added, signal, run, finish } = await oneJob(server);
+  const handler = async (job) => {
+    const taken = [await take(job), await take(job)];
+    await rest(job);
+    return [...taken, await take(job)];
+  };
+  await signal("say", "one");
+  await signal("other", 1);
+  await signal("say", null);
+  await run(handler);
+  await signal("say", "three");
+  assert.deepEqual((await finish(handler))[0], [["one", null], [], ["three"]]);
+  assert.deepEqual(await client.unreadSignals(added), [{ name: "other", payload: 1 }]);
+});
+
+test("a wait and a take never get the same signal", async () => {
+  const { signal, run, finish } = await oneJob(server);
+  const wait = (job) => job.waitForSignal("say", { step: "next" });
+  const handler = async (job) => [await wait(job), await take(job), await wait(job)];
+  await run(handler);
+  for (const word of ["one", "two", "three"]) await signal("say", word);
+  await run(handler);
+  await signal("say", "four");
+  assert.deepEqual((await finish(handler))[0], ["one", ["two", "three"], "four"]);
+});
+
+test("a take gets its encrypted signals although a reply is lost, and a late one is found by the job's key", async (context) => {
+  const proxy = await startProxy(context, server, ({ route }) => {
+    return route === "waits" && proxy.sent("waits").length === 1 ? "lose" : undefined;
+  });
+  const middleware = [encryption({ keys: Buffer.alloc(32, "k").toString("base64") })];
+  const { client, queue, drain } = fixture(proxy, { middleware });
+  const key = unique("chat");
+  const added = await queue.enqueue(null, { key, maxAttempts: 1 });
+  await client.signal(added, "say", "secret");
+  await drain(async (job) => {
+    const taken = await take(job);
+    await client.signal(added, "say", "late");
+    return taken;
+  });
+  assert.deepEqual(await client.result(added), ["secret"]);
+  assert.equal(proxy.sent("waits").length, 2);
+  assert.deepEqual(await client.unreadSignals(key), [{ name: "say", payload: "late" }]);
+});
+
+test("a take without a name says how to give it one", async () => {
+  const { outcomeOf } = await oneJob(server, { maxAttempts: 1 });
+  const { failure } = await outcomeOf((job) => job.takeSignals("say"));
+  assert.match(failure.message, /takeSignals\("say", \{ step: "inbox" \}\)/);
+});
