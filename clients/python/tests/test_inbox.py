@@ -64,3 +64,90 @@ def test_a_take_without_a_name_says_how_to_give_it_one(client, plain):
     run(plain, lambda item: item.take_signals("say"))
     with pytest.raises(acta.JobFailed, match='step="inbox"'):
         client.result(job.id)
+
+
+async def race(item):
+    """Return the payloads of the signals `a` and `b` that come first, and cancel the other wait."""
+    waits = [asyncio.create_task(item.aio.wait_signal(name, step=name)) for name in "ab"]
+    done, rest = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+    for loser in rest:
+        loser.cancel()
+    return [winner.result() for winner in done]
+
+
+def test_the_loser_of_a_race_leaves_its_signal_to_the_next_wait(client, plain):
+    async def handler(item):
+        got = []
+        while "a-end" not in got:
+            got += await race(item)
+        return got
+
+    job = plain.enqueue(**ONCE)
+    for number in range(4):
+        for name in "ab":
+            client.signal(job.id, name, f"{name}{number}")
+    run(plain, handler)
+    client.signal(job.id, "a", "a-end")
+    run(plain, handler)
+    got = sorted(client.result(job.id), key=lambda payload: payload[0])
+    assert got == ["a0", "a1", "a2", "a3", "a-end", "b0", "b1", "b2", "b3"]
+
+
+def test_the_loser_of_the_last_race_leaves_its_signal_unread(client, plain):
+    job = plain.enqueue(**ONCE)
+    for name in "ab":
+        client.signal(job.id, name, name)
+    run(plain, race)
+    assert sorted(client.result(job.id) + [signal.payload for signal in client.unread_signals(job.id)]) == ["a", "b"]
+
+
+async def cancel_a_take(client, item):
+    """Cancel a take after the ledger has bound its signals. The blocked loop keeps the answer from it."""
+    take = asyncio.create_task(item.aio.take_signals("say", step="inbox"))
+    while client.unread_signals(item.id):
+        await asyncio.sleep(0)
+    assert take.cancel()
+    await asyncio.wait([take])
+
+
+def test_a_cancelled_take_leaves_its_signals_to_the_next(client, plain):
+    async def handler(item):
+        await cancel_a_take(client, item)
+        client.signal(item.id, "say", 3)
+        return await item.aio.take_signals("say", step="inbox")
+
+    job = plain.enqueue(**ONCE)
+    for number in [1, 2]:
+        client.signal(job.id, "say", number)
+    run(plain, handler)
+    assert client.result(job.id) == [1, 2, 3]
+
+
+def test_a_run_that_waits_for_a_call_whose_signals_were_returned_fails(client, plain):
+    async def first(item):
+        await cancel_a_take(client, item)
+        await item.aio.wait_signal("go", step="go")
+
+    job = plain.enqueue(**ONCE)
+    client.signal(job.id, "say", 1)
+    run(plain, first)
+    client.signal(job.id, "go")
+    run(plain, lambda item: item.take_signals("say", step="inbox"))
+    assert client.job(job.id).failure.code == "step-abandoned"
+    assert acta.Signal("say", 1) in client.unread_signals(job.id)
+
+
+def test_the_next_try_of_a_step_gets_the_signals_of_its_cancelled_take(client, plain):
+    async def handler(item):
+        async def turn():
+            if client.unread_signals(item.id):
+                await cancel_a_take(client, item)
+                raise RuntimeError("not yet")
+            return await item.aio.take_signals("say", step="inbox")
+
+        return await item.aio.step("turn", turn, max_attempts=2, backoff="10ms")
+
+    job = plain.enqueue(**ONCE)
+    client.signal(job.id, "say", 1)
+    run(plain, handler)
+    assert (client.result(job.id), client.unread_signals(job.id)) == ([1], [])

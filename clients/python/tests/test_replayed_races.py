@@ -114,7 +114,7 @@ def test_a_step_that_the_handler_has_abandoned_is_abandoned_again(app):
 
 
 def test_a_run_that_waits_for_an_abandoned_step_fails(app, monkeypatch):
-    monkeypatch.setattr("acta._worker.waits.step_call._ABANDON_PATIENCE", 0)
+    monkeypatch.setattr("acta._worker.waits.steps._ABANDON_PATIENCE", 0)
 
     async def handler(item):
         with suppress(Exception):

@@ -61,3 +61,14 @@ test("a take without a name says how to give it one", async () => {
   const { failure } = await outcomeOf((job) => job.takeSignals("say"));
   assert.match(failure.message, /takeSignals\("say", \{ step: "inbox" \}\)/);
 });
+
+for (const [what, call] of Object.entries({ take, wait: (job) => job.waitForSignal("say", { step: "next" }) })) {
+  test(`a handler that returns before its ${what} has got a signal fails, and a restart gets the signal`, async () => {
+    const { client, added, signal, outcomeOf, finish } = await oneJob(server);
+    await signal("say", "one");
+    const { failure } = await outcomeOf((job) => Promise.race([call(job), "won"]));
+    assert.equal(failure.code, "wait-abandoned");
+    await client.restart(added);
+    assert.deepEqual([(await finish(call))[0]].flat(), ["one"]);
+  });
+}

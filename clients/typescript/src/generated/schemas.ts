@@ -710,6 +710,7 @@ export interface components {
             until?: components["schemas"]["Timestamp"];
         };
         WaitAnswer: {
+            abandonedAfter?: number;
             children?: components["schemas"]["ChildCounts"];
             entries?: string[];
             entry?: string;
@@ -745,6 +746,10 @@ export interface components {
             call: components["schemas"]["WaitCall"];
             kind: "inbox";
             signal: components["schemas"]["Name"];
+        } | {
+            afterMs: number;
+            keys: components["schemas"]["Label"][];
+            kind: "dropped";
         } | {
             call: components["schemas"]["WaitCall"];
             kind: "children";

@@ -127,6 +127,16 @@ pub enum Amendment {
         /// What it takes.
         take: Take,
     },
+    /// Keeps the signals that were bound to these calls for later ones. A repeat changes nothing.
+    #[doc(hidden)]
+    ReturnSignals {
+        /// The job's holder.
+        claimant: Claimant,
+        /// The keys of waits for signals, and of takes, that the handler has dropped.
+        keys: Vec<String>,
+        /// The longest that one of them was open.
+        after_ms: u64,
+    },
     /// Releases a job whose handler has not begun, as a settlement would, and returns its units to its limits' windows.
     #[doc(hidden)]
     ReleaseUnstarted {
@@ -188,6 +198,7 @@ impl Amendment {
             Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
             Self::CollectSignal { .. }
             | Self::TakeSignals { .. }
+            | Self::ReturnSignals { .. }
             | Self::ReleaseUnstarted { .. }
             | Self::HolderDied { .. } => state.is_held(),
             Self::Reinstate => state == State::Cancelled,

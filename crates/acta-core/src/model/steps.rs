@@ -37,6 +37,8 @@ pub enum StepName<'n> {
     Retry(&'n str),
     /// The handler has dropped the wait with this [key](crate::rules::waits::WaitQuestion::key), as the loser of a race.
     Dropped(&'n str),
+    /// The dropped call with this key has given its signals back, after it was open for this many milliseconds.
+    Returned(&'n str),
     /// The handler has looked at the outcomes of this many children. A run that waits for children begins with 0,
     /// which tells it from a run of release 0.5.
     Seen(&'n str),
@@ -80,7 +82,7 @@ pub enum StepName<'n> {
 impl<'n> StepName<'n> {
     /// Tells the kind of a saved step.
     pub fn parse(name: &'n str) -> Self {
-        let kinds: [fn(&'n str) -> Self; 25] = [
+        let kinds: [fn(&'n str) -> Self; 26] = [
             Self::Awaited,
             Self::Spawn,
             Self::Patch,
@@ -103,6 +105,7 @@ impl<'n> StepName<'n> {
             Self::Undone,
             Self::Late,
             Self::Dropped,
+            Self::Returned,
             Self::Inner,
             Self::Outer,
             Self::OtherNote,
@@ -133,6 +136,7 @@ impl<'n> StepName<'n> {
             Self::Failed(rest) => ("acta.wait:failed:", rest),
             Self::Retry(rest) => ("acta.wait:retry:", rest),
             Self::Dropped(rest) => ("acta.wait:cancelled:", rest),
+            Self::Returned(rest) => ("acta.wait:returned:", rest),
             Self::Seen(rest) => ("acta.wait:seen:", rest),
             Self::Outcomes(rest) => ("acta.wait:outcomes:", rest),
             Self::Undone(rest) => ("acta.wait:undone:", rest),

@@ -36,6 +36,7 @@ impl<R: Rows> Rules<'_, R> {
             Amendment::SignalOnce { name, payload, key } => self.signal_once(id, (name, payload), key, by),
             Amendment::CollectSignal { claimant, name, until } => self.collect_signal(id, claimant, name, *until),
             Amendment::TakeSignals { claimant, take } => self.take_signals(id, claimant, take),
+            Amendment::ReturnSignals { claimant, keys, after_ms } => self.return_signals(id, claimant, keys, *after_ms),
             Amendment::ReleaseUnstarted { claimant } => self.release_unstarted(id, claimant),
             Amendment::HolderDied { holder } => self.take_from_dead(id, *holder),
             Amendment::Edit { payload, fence } => self.edit(id, payload, *fence, None, by),

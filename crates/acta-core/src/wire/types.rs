@@ -101,7 +101,8 @@ wire_enums! {
         Restart(options), SignalOnce { name, payload, key }, Handle, Reopen, Edit { payload, fence }, CancelUnclaimed,
         Erase, CheckErase, Withdraw, Reinstate, ForgetPartition, CollectSignal { claimant, name, until },
         ReleaseUnstarted { claimant }, HolderDied { holder }, EditWithKey { payload, fence, key }, FinishWithdrawal, Adopt,
-        Revert { payload, key }, TakeSignals { claimant, take }, Act(action),
+        Revert { payload, key }, TakeSignals { claimant, take }, ReturnSignals { claimant, keys, after_ms },
+        Act(action),
     }
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,

@@ -44,6 +44,28 @@ pub async fn a_holder_takes_its_signals_once(fixture: Fixture) {
     assert_eq!(left, [("b", "2"), ("a", "4")]);
 }
 
+/// Returned signals keep their order, ahead of those that have arrived since.
+pub async fn a_holder_returns_the_signals_of_its_dropped_calls_once(fixture: Fixture) {
+    let id = fixture.add("q", vec![new_job()]).await.remove(0);
+    fixture.claim_one("q", "r").await;
+    for (count, payloads) in [(1, ["1", "null"]), (2, ["3", "4"])] {
+        for payload in payloads {
+            send(&fixture, &id, "say", payload).await;
+        }
+        take(&fixture, &id, 1, count).await.unwrap();
+    }
+    send(&fixture, &id, "say", "5").await;
+    let give_back = async |fence| {
+        let keys = ["inbox:2:say:inbox", "signal:1:say:unbound", "inbox:1:say:inbox"].map(String::from).into();
+        let amendment = Amendment::ReturnSignals { claimant: Claimant::fence(fence), keys, after_ms: 7 };
+        amend(&fixture, &id, amendment).await.map(|done| done.changed)
+    };
+    assert!(give_back(2).await.unwrap_err().is_lease_lost());
+    assert_eq!([give_back(1).await, give_back(1).await], [Ok(true), Ok(false)]);
+    let kept = fixture.store.life(id.clone(), LifeParts::Signals).await.unwrap().signals;
+    assert_eq!(Vec::from_iter(kept.iter().map(|signal| signal.payload.as_str())), ["1", "null", "3", "4", "5"]);
+}
+
 /// The signals beyond the size of one take stay for the next.
 pub async fn a_take_ends_at_its_size(fixture: Fixture) {
     let id = fixture.add("q", vec![new_job()]).await.remove(0);

@@ -148,7 +148,11 @@ macro_rules! conformance {
                 tenants_take_turns_by_their_weights,
                 turns_respect_priorities_lanes_limits_and_pauses,
             ],
-            inbox: [a_holder_takes_its_signals_once, a_take_ends_at_its_size,],
+            inbox: [
+                a_holder_takes_its_signals_once,
+                a_holder_returns_the_signals_of_its_dropped_calls_once,
+                a_take_ends_at_its_size,
+            ],
             suspending: [
                 a_broken_robot_is_suspended_while_the_others_work,
                 a_block_of_bad_jobs_is_tried_only_once,

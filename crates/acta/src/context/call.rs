@@ -20,9 +20,6 @@ use super::values::{decode, refused};
 use super::{Context, spans};
 use crate::JobError;
 
-/// How much longer than twice its first time the replay of an abandoned step waits to be abandoned again.
-const ABANDON_PATIENCE: Duration = Duration::from_secs(5);
-
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StepOptions {
     pub(super) max_attempts: Option<u32>,
@@ -146,8 +143,7 @@ impl StepCall<'_> {
     /// Never returns to a handler that gives the step up again, as it did in an earlier run.
     async fn await_abandonment(&self, ran: Duration) -> JobError {
         if !self.options.is_blocking {
-            let _idle = self.name.context.idle();
-            tokio::time::sleep(ran.saturating_mul(2).saturating_add(ABANDON_PATIENCE)).await;
+            self.name.context.await_drop(ran).await;
         }
         let message = format!(
             "an earlier run gave up the step {:?} and went on without it, but this run waits for it; use the step's own \
@@ -258,6 +254,7 @@ impl StepCall<'_> {
         let needs_new_transaction =
             self.options.is_in_transaction && crate::error::transaction_fault(&failure).is_some();
         self.forget_inside();
+        context.run().dropped_calls.retain(|call| !call.within.contains(&self.saved.id));
         // The handler knows of the failure, so it relies on no transaction of this call or of those inside it.
         context.run().in_transactions.retain(|id, around| *id != self.saved.id && !around.contains(&self.saved.id));
         if self.options.max_attempts.is_some() && !would_recur && !needs_new_transaction {
@@ -339,6 +336,7 @@ impl StepCall<'_> {
             // No later run would come to the steps inside this one.
             context.require_commits(Some(self.id())).await?;
             self.forget_inside();
+            context.return_signals().await?;
             context.flush_looks().await?;
             context.save(self.id(), value?, Some(ran)).await.map_err(|error| refused(&self.title(), error))
         };

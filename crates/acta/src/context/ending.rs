@@ -34,6 +34,7 @@ impl Context {
             }
             Outcome::Succeeded(_) => {
                 self.require_commits(None).await?;
+                self.return_signals().await?;
                 self.check_children().await
             }
             // That includes holding a limit, after which the step that was refused must run again.

@@ -92,6 +92,7 @@ impl Context {
 
     /// Saves what the handler has acted on.
     pub(super) async fn flush(&self) -> Result<(), JobError> {
+        self.return_signals().await?;
         for entry in self.due_entries() {
             let name = entry.name.clone();
             self.save_note(entry).await?;

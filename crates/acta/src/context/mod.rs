@@ -10,6 +10,7 @@ mod journal;
 pub(crate) mod polls;
 mod progress;
 mod races;
+mod signals;
 mod spans;
 mod steps;
 pub(crate) mod stop_signal;
@@ -66,7 +67,7 @@ struct Inner {
     busy: watch::Sender<isize>,
     /// The number of questions of waits and patches that have no answer yet.
     asking: watch::Sender<isize>,
-    signal_turn: tokio::sync::Mutex<()>,
+    signal_turn: Arc<tokio::sync::Mutex<()>>,
     has_reached_more: Notify,
     /// The outcome, whatever the handler returns, once it has met a value that cannot be decrypted.
     undecrypted: OnceLock<Box<Outcome>>,

@@ -34,6 +34,9 @@ fn depth() -> isize {
     WITHIN.try_with(Vec::len).unwrap_or_default().cast_signed()
 }
 
+/// How much longer than twice its first time the replay of an abandoned step waits to be abandoned again.
+const ABANDON_PATIENCE: Duration = Duration::from_secs(5);
+
 /// The kind of a wait with its signal, its name, and the innermost step around it.
 pub(super) type WaitIdentity = (String, String, Option<String>);
 
@@ -49,6 +52,8 @@ pub(super) struct RunProgress {
     turns: BTreeMap<usize, Arc<Notify>>,
     /// What to save before anything new begins.
     pub(super) unsaved: Vec<Unsaved>,
+    /// The calls whose signals go back to the ledger before anything new begins.
+    pub(super) dropped_calls: Vec<super::signals::DroppedCall>,
     /// The titles of the steps whose failures are saved.
     pub(super) saved_failures: BTreeSet<String>,
     /// The depth and the id of the innermost step that was dropped since a step last began.
@@ -154,6 +159,12 @@ impl Context {
                 return drop(turn);
             }
         }
+    }
+
+    /// Gives the handler time to drop a call again, which an earlier run has dropped after this long.
+    pub(super) async fn await_drop(&self, ran: Duration) {
+        let _idle = self.idle();
+        tokio::time::sleep(ran.saturating_mul(2).saturating_add(ABANDON_PATIENCE)).await;
     }
 
     /// Takes a turn behind all replayed calls.

@@ -3,19 +3,19 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use acta_core::interface::{Claimant, Outcome};
+use acta_core::interface::Outcome;
 use acta_core::model::steps::StepName;
-use acta_core::rules::waits::{
-    Deadline, PendingWait, WaitAnswer, WaitCall, WaitQuestion, ended_wait, resolve, suspension,
-};
+use acta_core::rules::waits::{Deadline, PendingWait, WaitAnswer, WaitCall, WaitQuestion, resolve, suspension};
 use acta_core::{Json, Name, Span, Timestamp};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 use super::journal::Unsaved;
 use super::polls::{self, Branch, Start};
 use super::progress::within;
 use super::races::late_note;
+use super::signals::DroppedCall;
 use super::values::decode;
 use super::{Context, spans};
 use crate::JobError;
@@ -45,16 +45,24 @@ struct Taken<T> {
     payload: T,
 }
 
-/// Notes that the handler has dropped a wait, unless `note` is taken first.
+/// Notes that the handler has dropped a wait, unless `key` is taken first.
 struct Unfinished<'c> {
     context: &'c Context,
-    note: Option<String>,
+    key: Option<String>,
+    within: Vec<String>,
+    since: Instant,
+    /// Whether the ledger may have bound signals to it.
+    may_have_signals: bool,
 }
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
-        if let Some(note) = self.note.take().filter(|_| !self.context.is_waiting()) {
-            self.context.run().unsaved.push(Unsaved::note((note, Json::trusted("[]"))));
+        let Some(key) = self.key.take().filter(|_| !self.context.is_waiting()) else { return };
+        let mut run = self.context.run();
+        run.unsaved.push(Unsaved::note((StepName::Dropped(&key).to_string(), Json::trusted("[]"))));
+        if self.may_have_signals {
+            let within = std::mem::take(&mut self.within);
+            run.dropped_calls.push(DroppedCall { key, within, open_for: self.since.elapsed() });
         }
     }
 }
@@ -71,7 +79,7 @@ impl Context {
     pub(super) async fn ask(&self, question: WaitQuestion) -> Result<WaitAnswer, JobError> {
         let _asking = self.asking();
         let answer = match &question {
-            WaitQuestion::Signal { .. } | WaitQuestion::Inbox { .. } => self.ask_for_signal(&question).await,
+            WaitQuestion::Signal { .. } | WaitQuestion::Inbox { .. } => self.ask_for_signals(&question).await,
             _ => self.ask_here(&question).await,
         };
         let answer = answer.map_err(|error| if error.is_invalid() { error.into() } else { self.halt(error.into()) })?;
@@ -105,22 +113,10 @@ impl Context {
         self.with_retries(complete).await
     }
 
-    /// Only the ledger has the signals that have arrived since the claim, or were kept for later waits.
-    async fn ask_for_signal(&self, question: &WaitQuestion) -> acta_core::Result<WaitAnswer> {
-        if let Some(known) = ended_wait(&*self.saved().await?, question)? {
-            return Ok(known);
-        }
-        let (jobs, claimant) = (self.queue().ledger.jobs(), Claimant::fence(self.fence()));
-        // One at a time, so that two branches cannot take the same signal.
-        let _turn = self.inner.signal_turn.lock().await;
-        let ask = || jobs.answer(self.namespace(), self.job(), claimant.clone(), question, true);
-        let mut answer = Box::pin(self.unless_locked_out(self.with_retries(ask))).await?;
-        let values = answer.entry_value.iter_mut().chain(&mut answer.entry_values);
-        for (name, value) in answer.entry.iter().chain(&answer.entries).zip(values) {
-            *value =
-                self.encryption().decrypt_step(name, value).inspect_err(|error| self.note_if_undecrypted(error))?;
-        }
-        Ok(answer)
+    /// Whether the handler has dropped any wait, in this run or an earlier one.
+    async fn has_had_races(&self) -> acta_core::Result<bool> {
+        let prefix = StepName::Dropped("").to_string();
+        Ok(self.saved().await?.range(prefix.clone()..).next().is_some_and(|(name, _)| name.starts_with(&prefix)))
     }
 
     /// Lets the other branches reach their waits, and returns the error that suspends the handler.
@@ -222,8 +218,16 @@ impl Wait<'_> {
         let ((call, _open), late) = (self.call(kind, context.may_swap(&place, branch))?, context.overtaken_by(start));
         context.check_not_halted()?;
         let question = question(call);
-        let note = StepName::Dropped(&question.key().unwrap_or_default()).to_string();
-        let mut unfinished = Unfinished { context, note: Some(note.clone()) };
+        let key = question.key().unwrap_or_default();
+        let note = StepName::Dropped(&key).to_string();
+        let is_for_signals = matches!(question, WaitQuestion::Signal { .. } | WaitQuestion::Inbox { .. });
+        let mut unfinished = Unfinished {
+            context,
+            key: Some(key),
+            within: within(),
+            since: Instant::now(),
+            may_have_signals: is_for_signals,
+        };
         let passed = async {
             start.look_for_company().await;
             context.check_not_rolled_back(None).await?;
@@ -233,10 +237,19 @@ impl Wait<'_> {
             context.flush().await?;
             // It may be over by now, so the winner of the race must go on first again.
             if context.saved().await?.contains_key(&note) {
+                unfinished.may_have_signals = false;
                 context.go_last().await;
+                unfinished.may_have_signals = is_for_signals;
+            } else if context.has_had_races().await? {
+                // A rival that is not polled before this returns would not be counted, and the next would take its place.
+                tokio::task::yield_now().await;
             }
             let answer = context.ask(question).await?;
             context.check_not_halted()?;
+            if let Some(millis) = answer.abandoned_after {
+                unfinished.may_have_signals = false;
+                return Err(self.await_abandonment(Duration::from_millis(millis)).await);
+            }
             if let Some((late, step)) = late.zip(answer.reached.first()).filter(|_| answer.is_new) {
                 context.save_note(late_note(step, &late)).await?;
             }
@@ -246,9 +259,19 @@ impl Wait<'_> {
             }
         };
         let passed = polls::operate(std::pin::pin!(passed)).await;
-        unfinished.note = None;
+        unfinished.key = None;
         context.note_end(&place, start, branch);
         passed
+    }
+
+    /// Never returns to a handler that drops the call again, as it did in an earlier run.
+    async fn await_abandonment(self, open_for: Duration) -> JobError {
+        self.context.await_drop(open_for).await;
+        let message = format!(
+            "an earlier run dropped the wait {:?} and gave its signals back, but this run waits for it; give it a new name",
+            self.name
+        );
+        self.context.halt(JobError::for_good("step-abandoned", message))
     }
 
     /// Counts the call, and reserves its name until the second value is dropped. Branches that shared a name could swap

@@ -1,9 +1,10 @@
 //! Signals that a handler takes without waiting, and those that it leaves unread.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use acta::ops::{JobAction, Restart};
-use acta::{Context, JobError, State, Worker};
+use acta::{Context, JobError, Ledger, State, Worker};
 use acta_core::JobId;
 use serde_json::{Value, json};
 
@@ -15,6 +16,10 @@ on_every_store! {
     a_take_gets_the_signal_of_a_wait_that_a_deploy_has_removed,
     a_signal_that_has_woken_a_cancelled_job_is_unread,
     a_restart_from_a_take_discards_its_signals,
+    the_loser_of_a_race_leaves_its_signal_to_the_next_wait,
+    a_dropped_take_leaves_its_signals_unread,
+    a_run_that_waits_for_a_call_whose_signals_were_returned_fails,
+    the_next_try_of_a_step_gets_the_signals_of_its_dropped_take,
     a_patch_after_a_skipped_take_is_new,
 }
 
@@ -139,4 +144,91 @@ async fn a_patch_after_a_skipped_take_is_new(bench: Bench) {
     }))
     .await;
     assert_eq!(output(&bench, &id).await, json!([[1], true]));
+}
+
+async fn the_loser_of_a_race_leaves_its_signal_to_the_next_wait(bench: Bench) {
+    let handler = async |_: Order, context: Context| {
+        let mut got = Vec::new();
+        while !got.contains(&0) {
+            let other = context.named("other").wait_signal("other", None);
+            got.extend(tokio::select! { number = wait(&context) => number?, number = other => number? });
+        }
+        Ok::<_, JobError>(got)
+    };
+    let id = add(&bench).await;
+    for number in 1..=5 {
+        say(&bench, &id, [number]).await;
+        bench.direct.signal(&id, "other", &(number + 10)).await.unwrap();
+    }
+    drain(worker(&bench).handle(handler)).await;
+    say(&bench, &id, [0]).await;
+    drain(worker(&bench).handle(handler)).await;
+    let got: Vec<u32> = serde_json::from_value(output(&bench, &id).await).unwrap();
+    let (said, other): (Vec<_>, Vec<_>) = got.into_iter().partition(|number| *number < 10);
+    assert_eq!((said, other), (vec![1, 2, 3, 4, 5, 0], vec![11, 12, 13, 14, 15]));
+}
+
+/// Begins a take, and drops it without a further poll once the ledger has bound its signals.
+async fn drop_take(ledger: &Ledger, context: &Context) {
+    let mut taking = Box::pin(take(context));
+    // It yields a few times before it asks. Nothing else runs on this thread in between.
+    for _ in 0..4 {
+        assert!(futures_util::poll!(&mut taking).is_pending());
+    }
+    while !ledger.jobs().unread_signals(context.id()).await.unwrap().is_empty() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+async fn a_dropped_take_leaves_its_signals_unread(bench: Bench) {
+    let (id, ledger) = (add(&bench).await, bench.direct.clone());
+    say(&bench, &id, [1, 2]).await;
+    drain(worker(&bench).handle(move |_: Order, context: Context| {
+        let ledger = ledger.clone();
+        async move {
+            drop_take(&ledger, &context).await;
+            ledger.signal(context.id(), "say", &3).await?;
+            Ok::<_, JobError>(())
+        }
+    }))
+    .await;
+    let payloads = bench.direct.jobs().unread_signals(&id).await.unwrap().into_iter().map(|signal| signal.payload);
+    assert_eq!((bench.state(&id).await, json!(Vec::from_iter(payloads))), (State::Succeeded, json!([1, 2, 3])));
+}
+
+async fn a_run_that_waits_for_a_call_whose_signals_were_returned_fails(bench: Bench) {
+    let (id, ledger) = (add(&bench).await, bench.direct.clone());
+    say(&bench, &id, [1]).await;
+    drain(worker(&bench).handle(move |_: Order, context: Context| {
+        let ledger = ledger.clone();
+        async move {
+            drop_take(&ledger, &context).await;
+            rest(&context).await
+        }
+    }))
+    .await;
+    bench.pass(61);
+    drain(worker(&bench).handle(async |_: Order, context: Context| take(&context).await)).await;
+    assert_eq!(bench.item(&id).await.exception.unwrap().code.as_deref(), Some("step-abandoned"));
+    assert_eq!(unread(&bench, &id).await, json!([{ "name": "say", "payload": 1 }]));
+}
+
+async fn the_next_try_of_a_step_gets_the_signals_of_its_dropped_take(bench: Bench) {
+    let (id, ledger) = (add(&bench).await, bench.direct.clone());
+    say(&bench, &id, [1]).await;
+    drain(worker(&bench).handle(move |_: Order, context: Context| {
+        let (ledger, is_first) = (ledger.clone(), AtomicBool::new(true));
+        async move {
+            let turn = || async {
+                if is_first.swap(false, Ordering::SeqCst) {
+                    drop_take(&ledger, &context).await;
+                    return Err(JobError::system("not yet"));
+                }
+                take(&context).await
+            };
+            context.prepare_step("turn").max_attempts(2).run(turn).await
+        }
+    }))
+    .await;
+    assert_eq!((output(&bench, &id).await, unread(&bench, &id).await), (json!([1]), json!([])));
 }

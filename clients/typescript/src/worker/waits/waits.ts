@@ -80,11 +80,7 @@ export class Waits {
     const loser = this.#loser;
     if (!loser || !run.returned) return;
     if (run.returned.wasWaiting) return this.warnOfLoser();
-    run.failForGood(
-      "wait-abandoned",
-      `the handler has returned before the wait ${JSON.stringify(loser.name)} was over; ${RACE_ADVICE}, ` +
-        "or add the missing `await`",
-    );
+    this.#failAsLeft(loser.name);
   }
 
   /** For a handler that goes on after its suspension. It may have caught that in a `Promise.all`, so the job waits. */
@@ -189,8 +185,29 @@ export class Waits {
         this.#pending.delete(open);
       }
       await this.#keepPlace(open);
+      this.#checkDelivery(name, answer);
       return answer;
     });
+  }
+
+  /** Fails the job if a signal would reach nobody, or would arrive twice. */
+  #checkDelivery(name: string, { entry, entries, abandonedAfter }: Wire<"WaitAnswer">): void {
+    const { run } = this.journal;
+    const wait = `the wait ${JSON.stringify(name)}`;
+    if (typeof abandonedAfter === "number")
+      run.failForGood(
+        "step-abandoned",
+        `an earlier run cancelled ${wait} and gave its signals back; give it a new name`,
+      );
+    if ((entry ?? entries) && run.returned && !run.returned.wasWaiting) this.#failAsLeft(name);
+  }
+
+  #failAsLeft(name: string): never {
+    return this.journal.run.failForGood(
+      "wait-abandoned",
+      `the handler has returned before the wait ${JSON.stringify(name)} was over; ${RACE_ADVICE}, ` +
+        "or add the missing `await`",
+    );
   }
 
   /** A later run may find that a wait is over which has lost a race. The wait then returns where it first did. */

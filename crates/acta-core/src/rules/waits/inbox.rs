@@ -36,10 +36,12 @@ impl Resolver<'_> {
     /// The answer of the take with this id, if it is saved.
     pub(super) fn taken(&self, id: &str) -> Result<Option<WaitAnswer>> {
         let note = StepName::Inbox(id);
-        Ok(self.get::<Vec<String>>(note)?.map(|entries| {
-            let reached = entries.iter().cloned().fold(WaitAnswer::reaching(note), WaitAnswer::and);
-            WaitAnswer { entries, ..reached }
-        }))
+        let Some(entries) = self.get::<Vec<String>>(note)? else { return Ok(None) };
+        let reached = entries.iter().cloned().fold(WaitAnswer::reaching(note), WaitAnswer::and);
+        if entries.is_empty() {
+            return Ok(Some(reached));
+        }
+        self.unless_returned("inbox", id, WaitAnswer { entries, ..reached }).map(Some)
     }
 
     pub(super) fn with_values(&self, answer: WaitAnswer) -> WaitAnswer {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::signals::ended;
 use super::{PendingWait, Resolver, SavedSteps, WaitAnswer, WaitQuestion};
 use crate::model::ChildCounts;
 use crate::model::steps::{StepName, short};
@@ -43,8 +42,8 @@ pub fn known_waits(
                 (format!("inbox:{id}"), answer)
             }
             StepName::Ended(id) if !is_taken_id(id) => {
-                let Some(end) = resolver.get(name)? else { continue };
-                (format!("signal:{id}"), ended(id, end))
+                let Some(answer) = resolver.ended(id)? else { continue };
+                (format!("signal:{id}"), answer)
             }
             StepName::Children(id) if resolver.get(name)? == Some(0) => {
                 let children = Some(ChildCounts::default());
@@ -65,8 +64,7 @@ pub fn ended_wait(steps: &SavedSteps, question: &WaitQuestion) -> Result<Option<
     let resolver = Resolver::new(steps, Timestamp::default());
     match question {
         WaitQuestion::Signal { call, signal, .. } => {
-            let id = call.signal_id(signal)?;
-            let answer = resolver.get(StepName::Ended(&id))?.map(|end| ended(&id, end));
+            let answer = resolver.ended(&call.signal_id(signal)?)?;
             let value_of = |answer: &WaitAnswer| steps.get(answer.entry.as_ref()?).cloned();
             Ok(answer.map(|answer| WaitAnswer { entry_value: value_of(&answer), ..answer }))
         }

@@ -14,6 +14,7 @@ mod pending;
 mod question;
 mod replays;
 mod retries;
+mod returns;
 mod signals;
 mod sleeps;
 #[cfg(test)]
@@ -54,6 +55,11 @@ pub fn resolve(steps: &SavedSteps, question: &WaitQuestion, now: Timestamp) -> R
     Ok((resolver.answer(question)?, resolver.unsaved))
 }
 
+fn parse<T: DeserializeOwned>(step: &str, value: &Json) -> Result<T> {
+    serde_json::from_str(value.as_str())
+        .map_err(|error| Error::invalid("step", step, format!("does not have the value of a wait: {error}")))
+}
+
 struct Resolver<'s> {
     steps: &'s SavedSteps,
     /// Set unless `steps` are all of the job's steps.
@@ -77,6 +83,8 @@ impl<'s> Resolver<'s> {
             WaitQuestion::Sleep { call, until } => self.sleep(call, until.from(now)),
             WaitQuestion::Signal { call, signal, until } => self.signal(call, signal, until.map(|at| at.from(now))),
             WaitQuestion::Inbox { call, signal } => self.inbox(call, signal),
+            // Only an amendment can act on it.
+            WaitQuestion::Dropped { .. } => Ok(WaitAnswer::default()),
             WaitQuestion::Retry(failed) => self.retry(failed),
             WaitQuestion::Unseen { children, seen } => Ok(Self::unseen(*children, *seen)),
             WaitQuestion::Children { call, spawned } => self.children(call, *spawned),
@@ -105,8 +113,7 @@ impl<'s> Resolver<'s> {
 
     fn get<T: DeserializeOwned>(&self, name: StepName<'_>) -> Result<Option<T>> {
         let name = name.to_string();
-        let value = self.value(&name).map(|value| serde_json::from_str(value.as_str())).transpose();
-        value.map_err(|error| Error::invalid("step", &name, format!("does not have the value of a wait: {error}")))
+        self.value(&name).map(|value| parse(&name, value)).transpose()
     }
 
     /// Returns the value that is saved under `name`. If there is none, adds `value` as a step to save and returns it.

@@ -56,6 +56,17 @@ pub enum WaitQuestion {
         /// The name of the signals.
         signal: Name,
     },
+    /// The handler has dropped these waits for signals, or calls of `inbox`, without their answers. Later calls get
+    /// their signals. Say so before the handler begins anything else, or succeeds.
+    #[serde(rename_all = "camelCase")]
+    Dropped {
+        /// The key of each, as among a job's known answers.
+        #[serde(deserialize_with = "names")]
+        #[cfg_attr(feature = "openapi", schema(value_type = Vec<crate::value::Label>, max_items = 65_536))]
+        keys: Vec<String>,
+        /// The longest that one of them was open, in milliseconds.
+        after_ms: u64,
+    },
     /// A wait for children.
     Children {
         /// Which wait it is.
@@ -262,6 +273,10 @@ pub struct WaitAnswer {
     /// The values of `entries`. An answer that is known in advance leaves them out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub entry_values: Vec<Json>,
+    /// An earlier run has dropped the call after this many milliseconds, and given its signals back. It must not return.
+    /// Unless the handler drops it again, fail the job for good with the code `step-abandoned`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub abandoned_after: Option<u64>,
     /// The children that the wait covers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub children: Option<ChildCounts>,

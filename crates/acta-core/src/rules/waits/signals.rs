@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::returns::Logged;
 use super::{PendingWait, Resolver, SavedSteps, WaitAnswer, WaitCall};
 use crate::interface::Signal;
 use crate::model::steps::{StepKind, StepName, short};
 use crate::model::waits::{is_reserved, signal_of};
-use crate::value::{Error, Json, Name, Result, Timestamp};
+use crate::value::{Error, Name, Result, Timestamp};
 
 /// A job with more free entries than this gets signals that it never takes. Listing them in each note would add up.
 const MAX_BOOKMARKED: usize = 16;
@@ -31,7 +32,7 @@ pub(super) struct Entry {
 /// The entry that has ended a wait.
 #[derive(Serialize, Deserialize)]
 pub(super) struct End {
-    step: String,
+    pub(super) step: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     bookmark: Option<Bookmark>,
 }
@@ -61,16 +62,11 @@ pub(super) fn check_not_reserved(signal: &Name) -> Result<()> {
 
 /// The signals that have woken a job, and that no wait has taken since.
 pub fn unread_in_log(steps: &SavedSteps) -> Result<Vec<Signal>> {
-    #[derive(Deserialize)]
-    struct Logged {
-        signal: Name,
-        payload: Json,
-    }
     let (resolver, mut unread) = (Resolver::new(steps, Timestamp::default()), Vec::new());
     if resolver.binds_entries() {
         for entry in resolver.free_entries()?.1.iter().filter(|entry| !entry.timed_out) {
             let logged = resolver.get(StepName::parse(&entry.step))?;
-            unread.extend(logged.map(|Logged { signal, payload }| Signal { name: signal, payload }));
+            unread.extend(logged.map(|Logged { signal, payload, .. }| Signal { name: signal, payload }));
         }
     }
     Ok(unread)
@@ -83,8 +79,8 @@ impl Resolver<'_> {
         if [StepName::Ended(&id), StepName::Begun(&id)].map(|step| self.has(step)) == [false, false] {
             id = self.take_over_signal(call, &id, signal.as_str())?.unwrap_or(id);
         }
-        if let Some(end) = self.get(StepName::Ended(&id))? {
-            return Ok(ended(&id, end));
+        if let Some(answer) = self.ended(&id)? {
+            return Ok(answer);
         }
         let (begun, (length, free)) = (StepName::Begun(&id), self.free_entries()?);
         let is_new = !self.has(begun);
@@ -97,6 +93,11 @@ impl Resolver<'_> {
         let left = left.map(|entry| entry.number).collect();
         let end = self.keep(StepName::Ended(&id), End::new(step, length, left))?;
         Ok(WaitAnswer { is_new, ..ended(&id, end) })
+    }
+
+    /// The answer of the wait with this id, if it has ended.
+    pub(super) fn ended(&self, id: &str) -> Result<Option<WaitAnswer>> {
+        self.get(StepName::Ended(id))?.map(|end| self.unless_returned("signal", id, ended(id, end))).transpose()
     }
 
     fn entry(&self, number: usize) -> Result<Option<Entry>> {
@@ -167,6 +168,6 @@ impl Resolver<'_> {
     }
 }
 
-pub(super) fn ended(id: &str, End { step, .. }: End) -> WaitAnswer {
+fn ended(id: &str, End { step, .. }: End) -> WaitAnswer {
     WaitAnswer { entry: Some(step.clone()), ..WaitAnswer::reaching(StepName::Begun(id)).and(step) }
 }

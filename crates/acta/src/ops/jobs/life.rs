@@ -15,26 +15,38 @@ impl Jobs {
     ///
     /// A signal can arrive after the handler's last look, so ask once the job has finished.
     pub async fn unread_signals(&self, id: &JobId) -> Result<Vec<Signal>> {
-        let store = self.ledger.store();
-        let mut unread = unread_in_log(&store.steps(id.clone()).await?.into_iter().collect())?;
-        unread.extend(store.life(id.clone(), LifeParts::Signals).await?.signals);
+        let mut unread = self.unread_as_stored(id).await?;
         for signal in &mut unread {
             signal.payload = self.ledger.encryption().decrypt(&signal.payload)?;
         }
+        Ok(unread)
+    }
+
+    async fn unread_as_stored(&self, id: &JobId) -> Result<Vec<Signal>> {
+        let store = self.ledger.store();
+        let mut unread = unread_in_log(&store.steps(id.clone()).await?.into_iter().collect())?;
+        unread.extend(store.life(id.clone(), LifeParts::Signals).await?.signals);
         Ok(unread)
     }
 }
 
 #[doc(hidden)]
 impl Jobs {
-    /// The unread signals of a job that has finished with this history. Most jobs got none, and need no read.
+    /// The unread signals of a job that has finished with this history. Most jobs got none, and need no read. A payload
+    /// that cannot be decrypted stays as it is.
     pub async fn signals_left<'h>(
         &self,
         job: &Job,
         mut history: impl Iterator<Item = &'h Entry>,
     ) -> Result<Vec<Signal>> {
         let may_have_any = job.standing.state.is_final() && history.any(|entry| entry.event == EventKind::Signalled);
-        if may_have_any { self.unread_signals(&job.identity.id).await } else { Ok(Vec::new()) }
+        let mut unread = if may_have_any { self.unread_as_stored(&job.identity.id).await? } else { Vec::new() };
+        for Signal { payload, .. } in &mut unread {
+            if let Ok(plain) = self.ledger.encryption().decrypt(payload) {
+                *payload = plain;
+            }
+        }
+        Ok(unread)
     }
 
     /// A job's history and steps, with their times.

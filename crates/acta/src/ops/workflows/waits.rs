@@ -39,6 +39,13 @@ impl Jobs {
         let (id, store) = (&job.identity.id, &**self.ledger.store());
         let (mut answer, mut excerpt) = self.resolve_and_save(queue, job, &claimant, question).await?;
         let amend = |amendment| store.amend(Amendments::new(queue.clone(), vec![(id.clone(), amendment)]));
+        // A remote robot gets signals only by settling, so it has none to return.
+        if let WaitQuestion::Dropped { keys, after_ms } = question
+            && !self.ledger.is_remote()
+        {
+            let (claimant, keys, after_ms) = (claimant.clone(), keys.clone(), *after_ms);
+            amend(Amendment::ReturnSignals { claimant, keys, after_ms }).await?.remove(0)?;
+        }
         if let Some(take) = answer.take.take() {
             amend(Amendment::TakeSignals { claimant: claimant.clone(), take }).await?.remove(0)?;
             let (mut taken, _) = self.resolve_and_save(queue, job, &claimant, question).await?;

@@ -77,6 +77,15 @@ fn a_finished_job_shows_its_unread_signals() {
 }
 
 #[test]
+fn a_job_is_shown_although_its_unread_signal_cannot_be_decrypted() {
+    let fixture = Fixture::new();
+    let id = fixture.ok("jobs add --queue plain/q --payload 1").trim().to_owned();
+    fixture.ok(&format!(r#"jobs signal {id} --name say --payload {{"acta.encrypted":"x"}}"#));
+    fixture.ok(&format!("jobs cancel {id}"));
+    assert!(fixture.ok(&format!("jobs show {id}")).contains(r#"signal say {"acta.encrypted":"x"}"#));
+}
+
+#[test]
 fn a_key_names_only_a_job_that_the_token_may_know() {
     let fixture = Fixture::new();
     let follows = "--grant add=transactions/t --grant follow=transactions/t";

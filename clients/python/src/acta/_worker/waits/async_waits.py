@@ -63,7 +63,9 @@ async def _wait_until_over(attempt: Attempt, wait: Wait[T], racer: OpenWait) -> 
             if attempt.calls.handler:
                 attempt.calls.handler.note_suspension()
             raise attempt.leave()
-    if wait.kind != "retry":  # The outcome of its step has a place of its own.
+    if wait.abandoned_after is not None:
+        await steps.await_cancel(attempt, wait.abandoned_after)
+    elif wait.kind != "retry":  # The outcome of its step has a place of its own.
         await races.keep_place(attempt, racer)
 
 

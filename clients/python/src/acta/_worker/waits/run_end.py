@@ -9,7 +9,7 @@ def has_work(attempt: Attempt) -> bool:
     if attempt.outcome or attempt.ending or attempt.holder.owner.forked:
         return False
     history, unsaved = attempt.history, attempt.unsaved
-    has_unsaved = attempt.pending.is_leaving and bool(unsaved.failures or unsaved.notes)
+    has_unsaved = bool(unsaved.failures or unsaved.notes) if attempt.pending.is_leaving else bool(unsaved.signal_calls)
     return has_unsaved or bool(history.unconfirmed) or history.troubled_children > history.seen_children
 
 
@@ -33,7 +33,11 @@ def _find_objection(attempt: Attempt) -> ActaError | None:
         # A job that holds its limit for a step's error has to repeat that step.
         if pending.outcome()["outcome"] == "wait" and not pending.is_held:
             steps.save_unsaved(attempt, history.scope, attempt.unsaved.failures.copy())
-    elif history.troubled_children > history.seen_children:
+        return None
+    for call in attempt.unsaved.signal_calls.copy():
+        call.is_dropped = True
+    steps.return_signals(attempt)
+    if history.troubled_children > history.seen_children:
         answer = steps.ask(attempt, "unseen", children=history.troubled_children, seen=history.seen_children)
         if answer.get("unseen"):
             return FinalFailure(answer["unseen"], "child-failed")

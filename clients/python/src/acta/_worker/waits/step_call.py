@@ -22,9 +22,6 @@ from .unsaved import StepFailure
 
 T = TypeVar("T")
 
-# How much longer than twice its first time an abandoned step waits to be cancelled again.
-_ABANDON_PATIENCE = 5.0
-
 
 class StepCall(ABC):
     """Its stages are coroutines, which never suspend until `is_async` is set."""
@@ -131,6 +128,8 @@ class StepCall(ABC):
             await self._prepare()
         while isinstance(outcome := await self._run_once(), Failed):
             inner = self._attempt.unsaved.drop_inside(self._try.scope) if self._try else []
+            if self._try:
+                self._attempt.unsaved.keep_signals_inside(self._try.scope)
             if not await self._retry(outcome.error):
                 await self._keep_place()
                 saved = saved_errors.describe(outcome.error, self._attempt.cipher.encrypts)
@@ -220,8 +219,8 @@ class StepCall(ABC):
     async def _await_abandonment(self, seconds: float) -> None:
         """Never return, so that the handler cancels the step as it did before."""
         self._note_reached()
-        if self.is_async and await self._attempt.calls.ends_within(2 * seconds + _ABANDON_PATIENCE):
-            raise asyncio.CancelledError
+        if self.is_async:
+            await steps.await_cancel(self._attempt, seconds)
         message = (
             f"an earlier run cancelled the step {self._shown!r} and went on without it, but this run waits for it; "
             "to limit a step's time, use its `timeout` option"

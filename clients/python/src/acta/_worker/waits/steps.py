@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 
 from ..._model.codec import describe_encrypted
 from ..._model.errors import ActaError, ApiError, Cancelled, LeaseLost, TooLarge, Undecryptable, UnsavableResult
+from ..._runtime.clock import monotonic
 from ..attempt import Attempt
 from ..outcome import REFUSED_CODE
 from ..undecryptable import decrypt
@@ -27,6 +28,8 @@ _RESERVED = (
     "acta.patch:",
 )
 _MAX_NAME_BYTES = 200
+# How much longer than twice its first time an abandoned call waits to be cancelled again.
+_ABANDON_PATIENCE = 5.0
 
 
 def check_text(name: str, kind: str = "step") -> None:
@@ -105,6 +108,12 @@ def check_start(attempt: Attempt, scope: Scope) -> None:
         raise ActaError(f"a try of the step {scope.id!r} has ended, so it cannot start another step or a wait")
 
 
+async def await_cancel(attempt: Attempt, seconds: float) -> None:
+    """Give the handler time to cancel a call again, which an earlier run has cancelled after this long."""
+    if await attempt.calls.ends_within(2 * seconds + _ABANDON_PATIENCE):
+        raise asyncio.CancelledError
+
+
 def refuse(attempt: Attempt, scope: Scope, error: E) -> E:
     """Keep the enclosing steps from being saved, and after a cancel the job from going on, even if this is caught."""
     if type(error) is Cancelled and attempt.cancel_requested:
@@ -137,6 +146,7 @@ def save_unsaved(attempt: Attempt, scope: Scope, failures: list[StepFailure]) ->
     unsaved = attempt.unsaved
     try:
         with attempt.history.lock:
+            return_signals(attempt)
             for failure in failures:
                 if failure in unsaved.failures:
                     if failure.note:
@@ -152,6 +162,15 @@ def save_unsaved(attempt: Attempt, scope: Scope, failures: list[StepFailure]) ->
                 _raise_if(attempt, is_cancelled)
     except ActaError as error:
         raise end_run(attempt, scope, error) from error.__cause__
+
+
+def return_signals(attempt: Attempt) -> None:
+    """Let later calls have the signals of the dropped ones."""
+    calls = attempt.unsaved.signal_calls
+    if dropped := [call for call in calls.copy() if call.is_dropped]:
+        after_ms = round((monotonic() - min(call.began_at for call in dropped)) * 1000)
+        ask(attempt, "dropped", keys=[call.key for call in dropped], afterMs=after_ms)
+        calls.difference_update(dropped)
 
 
 def save(attempt: Attempt, name: str, value: Any, stored: Any, period: str | None = None) -> None:

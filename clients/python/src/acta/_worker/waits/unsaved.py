@@ -30,10 +30,22 @@ class StepFailure:
     note: str | None = None
 
 
+@dataclass(eq=False)
+class SignalCall:
+    """A wait for a signal, or a take, whose answer the handler has not got. The ledger may have bound signals to it."""
+
+    key: str
+    scope: Scope
+    began_at: float
+    # Once this is set, it asks no further question, and its signals go back to the ledger.
+    is_dropped: bool = False
+
+
 class Unsaved:
     def __init__(self) -> None:
         self.failures: list[StepFailure] = []
         self.notes: dict[str, Any] = {}
+        self.signal_calls: set[SignalCall] = set()
         # Every failure that the run has raised, inner steps first.
         self._raised: list[StepFailure] = []
 
@@ -59,6 +71,10 @@ class Unsaved:
         for failure in inner:
             self.discard(failure)
         return inner
+
+    def keep_signals_inside(self, scope: Scope) -> None:
+        """After a failed try of a step, the next try comes to the calls inside it again."""
+        self.signal_calls -= {call for call in self.signal_calls.copy() if scope in call.scope.chain}
 
     def discard(self, failure: StepFailure) -> None:
         if failure in self.failures:

@@ -34,7 +34,7 @@ from ..attempt import Attempt
 from . import commits, misuse, races, steps
 from .family import Children
 from .history import CANCELLED_PREFIX, LOST_PREFIX, SEEN_PREFIX, short
-from .unsaved import StepFailure
+from .unsaved import SignalCall, StepFailure
 
 T = TypeVar("T")
 
@@ -69,6 +69,10 @@ class Wait(ABC, Generic[T]):
         self._call = {"name": step, "within": scope.steps, "count": count}
         label = f"{step} in {short(scope.id)}" if scope.id else step
         self.known_as = f"{kind}:{count}:{short(signal)}:{short(label)}"
+        self._signal_call = SignalCall(self.known_as, scope, self._began_at)
+        self._has_asked = False
+        if signal:
+            attempt.unsaved.signal_calls.add(self._signal_call)
 
     def run(self) -> T:
         with self.holding_name():
@@ -79,10 +83,22 @@ class Wait(ABC, Generic[T]):
 
     def hand_over(self) -> T:
         """Give the caller the outcome of a wait that is over."""
+        self._attempt.unsaved.signal_calls.discard(self._signal_call)
+        if self.abandoned_after is not None:
+            message = (
+                f"an earlier run cancelled the wait {self._name!r} and gave its signals back, but this run waits for "
+                "it; give it a new name"
+            )
+            raise steps.end_run(self._attempt, self.scope, FinalFailure(message, "step-abandoned"))
         if not self._is_part_of_step:
             self._history.note_return(self.scope, self._identity, self._caller)
             self._attempt.late_calls.note_return()
         return self.result()
+
+    @property
+    def abandoned_after(self) -> float | None:
+        """If it has given its signals back in an earlier run, the seconds for which it was open."""
+        return self._answer["abandonedAfter"] / 1000 if "abandonedAfter" in self._answer else None
 
     @property
     def _is_part_of_step(self) -> bool:
@@ -124,6 +140,9 @@ class Wait(ABC, Generic[T]):
         steps.check_start(attempt, self.scope)
         steps.read(attempt)
         with self._history.lock:
+            self._has_asked = True
+            if self._signal_call.is_dropped:
+                return False
             known = self._known_answer()
             if not (known or self._answer or self._is_part_of_step):
                 commits.check_rollbacks(attempt, self.scope)
@@ -173,8 +192,13 @@ class Wait(ABC, Generic[T]):
 
     def note_cancel(self) -> None:
         """The handler has cancelled it, as the loser of a race. It must not win that race in a later run."""
-        if CANCELLED_PREFIX + self.known_as not in (self._history.saved or ()):
-            self._attempt.unsaved.notes[CANCELLED_PREFIX + self.known_as] = self._reached
+        self._signal_call.is_dropped = True
+        unsaved, note = self._attempt.unsaved, CANCELLED_PREFIX + self.known_as
+        may_have_signals = self._signal and self._has_asked and self.abandoned_after is None
+        if may_have_signals or note not in (self._history.saved or ()):
+            unsaved.notes[note] = self._reached
+        else:
+            unsaved.signal_calls.discard(self._signal_call)
 
     def pass_if_cancelled(self) -> bool:
         """Whether an earlier run has cancelled it."""
@@ -245,7 +269,11 @@ class SignalWait(Wait[Any]):
         if attempt.calls.has_ended or attempt.outcome:
             return False
         try:
-            answer = steps.ask(attempt, "signal", call=self._call, **self._question())
+            with self._history.lock:
+                if self._signal_call.is_dropped:
+                    attempt.pending.remove(self)
+                    return False
+                answer = steps.ask(attempt, "signal", call=self._call, **self._question())
         except ValueError:
             attempt.pending.remove(self)
             raise
