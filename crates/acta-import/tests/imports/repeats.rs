@@ -216,13 +216,16 @@ async fn the_items_of_a_json_file_are_known_too() {
 
 #[tokio::test]
 async fn a_request_that_is_sent_again_does_not_repeat_its_own_rows() {
-    for key in ["key", "acta-0194a1b2c3d4-0123456789abcdef0123"] {
+    // Every request under a key that a client has made is a try of the same call.
+    for (key, is_one_call) in [("key", false), ("acta-0194a1b2c3d4-0123456789abcdef0123", true)] {
         let office = Office::new();
         for nth in 0..3 {
             let intent = Intent { key_and_digest: Some((key.into(), "digest".into())), ..Intent::default() };
             let items = office.try_as(MARCH, "", intent).await.unwrap().items;
-            assert_eq!(Vec::from_iter(items.iter().map(|item| item.created)), [nth == 0; 2]);
+            assert_eq!(Vec::from_iter(items.iter().map(|item| item.created)), [nth == 0 || is_one_call; 2]);
         }
+        let imports = acta_import::Imports::of(&office.ledger).list(None, 10).await.unwrap();
+        assert_eq!(Vec::from_iter(imports.iter().map(|import| import.added)), [2]);
         assert_eq!(office.jobs().await.len(), 2);
     }
 }
