@@ -2,10 +2,12 @@
 
 import asyncio
 import base64
+from contextlib import suppress
 
 import pytest
 
 import acta
+from support import eventually
 
 ONCE = {"name": "main", "max_attempts": 1}
 
@@ -151,3 +153,69 @@ def test_the_next_try_of_a_step_gets_the_signals_of_its_cancelled_take(client, p
     client.signal(job.id, "say", 1)
     run(plain, handler)
     assert (client.result(job.id), client.unread_signals(job.id)) == ([1], [])
+
+
+def test_a_race_inside_a_step_returns_its_signal_before_the_step_is_saved(client, plain):
+    async def handler(item):
+        got = await item.aio.step("turn", lambda: race(item))
+        if item.fence == 1:
+            raise RuntimeError("transient")
+        return got + [payload for name in "ab" for payload in await item.aio.take_signals(name, step="rest")]
+
+    jobs = [plain.enqueue(name="main", max_attempts=2, backoff="1ms") for _ in range(5)]
+    for job in jobs:
+        for name in "ab":
+            client.signal(job.id, name, name)
+    eventually(lambda: run(plain, handler) or all(client.job(job.id).state == "succeeded" for job in jobs))
+    assert [sorted(client.result(job.id)) for job in jobs] == [["a", "b"]] * 5
+
+
+def test_a_step_that_fails_for_good_leaves_the_signals_of_its_cancelled_take(client, plain):
+    async def handler(item):
+        async def turn():
+            await cancel_a_take(client, item)
+            raise RuntimeError("broken")
+
+        with suppress(RuntimeError):
+            await item.aio.step("turn", turn)
+        return await item.aio.take_signals("say", step="inbox")
+
+    job = plain.enqueue(**ONCE)
+    client.signal(job.id, "say", 1)
+    run(plain, handler)
+    assert client.result(job.id) == [1]
+
+
+def test_a_replay_that_cancels_a_take_does_not_return_the_signals_that_were_used(client, plain):
+    async def handler(item):
+        take = asyncio.create_task(item.aio.take_signals("say", step="inbox"))
+        await asyncio.sleep(0)
+        if item.fence > 1:
+            take.cancel()
+        await asyncio.wait([take])
+        used = await item.aio.step("use", take.result)
+        await item.aio.wait_signal("go", step="go")
+        return [used, await item.aio.take_signals("say", step="later")]
+
+    job = plain.enqueue(**ONCE)
+    for name in ["say", "go"]:
+        client.signal(job.id, name, 1)
+        run(plain, handler)
+    assert client.result(job.id) == [[1], []]
+
+
+def test_a_wait_that_a_timer_has_cancelled_takes_no_signal_in_a_replay(client, plain):
+    async def handler(item):
+        async def limited():
+            with suppress(TimeoutError):
+                return await asyncio.wait_for(item.aio.wait_signal("say", step="first"), 0.3)
+
+        first = asyncio.create_task(limited())
+        await item.aio.step("work", lambda: asyncio.shield(first))
+        return [await first, await item.aio.wait_signal("say", step="next")]
+
+    job = plain.enqueue(**ONCE)
+    run(plain, handler)
+    client.signal(job.id, "say", 1)
+    run(plain, handler)
+    assert client.result(job.id) == [None, 1]

@@ -37,7 +37,7 @@ pub enum StepName<'n> {
     Retry(&'n str),
     /// The handler has dropped the wait with this [key](crate::rules::waits::WaitQuestion::key), as the loser of a race.
     Dropped(&'n str),
-    /// The dropped call with this key has given its signals back, after it was open for this many milliseconds.
+    /// The dropped call with this key has given back any signals, and was open for this many milliseconds.
     Returned(&'n str),
     /// The handler has looked at the outcomes of this many children. A run that waits for children begins with 0,
     /// which tells it from a run of release 0.5.

@@ -62,6 +62,8 @@ pub async fn a_holder_returns_the_signals_of_its_dropped_calls_once(fixture: Fix
     };
     assert!(give_back(2).await.unwrap_err().is_lease_lost());
     assert_eq!([give_back(1).await, give_back(1).await], [Ok(true), Ok(false)]);
+    let steps = fixture.store.steps(id.clone()).await.unwrap();
+    assert_eq!(steps.iter().filter(|(name, _)| name.starts_with("acta.wait:returned:")).count(), 3);
     let kept = fixture.store.life(id.clone(), LifeParts::Signals).await.unwrap().signals;
     assert_eq!(Vec::from_iter(kept.iter().map(|signal| signal.payload.as_str())), ["1", "null", "3", "4", "5"]);
 }

@@ -16,6 +16,7 @@ use super::journal::Unsaved;
 use super::polls::{self, Branch, Start};
 use super::progress::{Busy, WITHIN, within};
 use super::races::{Working, late_note};
+use super::signals::DroppedCall;
 use super::values::{decode, refused};
 use super::{Context, spans};
 use crate::JobError;
@@ -254,7 +255,9 @@ impl StepCall<'_> {
         let needs_new_transaction =
             self.options.is_in_transaction && crate::error::transaction_fault(&failure).is_some();
         self.forget_inside();
-        context.run().dropped_calls.retain(|call| !call.within.contains(&self.saved.id));
+        // A further try comes to these calls again, so they give their signals back only if there is none.
+        let is_inside = |call: &mut DroppedCall| call.within.contains(&self.saved.id);
+        let dropped: Vec<_> = context.run().dropped_calls.extract_if(.., is_inside).collect();
         // The handler knows of the failure, so it relies on no transaction of this call or of those inside it.
         context.run().in_transactions.retain(|id, around| *id != self.saved.id && !around.contains(&self.saved.id));
         if self.options.max_attempts.is_some() && !would_recur && !needs_new_transaction {
@@ -265,6 +268,7 @@ impl StepCall<'_> {
             }
             failure.is_final = failure.kind == FailureKind::System;
         }
+        context.run().dropped_calls.extend(dropped);
         self.note_failure(failure.clone(), None);
         Err(JobError::failed(failure))
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acta_core::interface::Claimant;
+use acta_core::model::steps::StepName;
 use acta_core::rules::waits::{WaitAnswer, WaitQuestion, ended_wait};
 use acta_core::{Error, Result, Span};
 
@@ -32,6 +33,15 @@ impl Context {
                 self.encryption().decrypt_step(name, value).inspect_err(|error| self.note_if_undecrypted(error))?;
         }
         Ok(answer)
+    }
+
+    /// Whether the earlier runs have gone on beyond the call with this key, and this run has not caught up. Those runs
+    /// have not dropped the call, or they would have said so before they saved anything else.
+    pub(super) fn is_behind_at(&self, key: &str) -> bool {
+        let (run, id) = (self.run(), key.split_once(':').unwrap_or_default().1);
+        let is_own = |last: &str| [StepName::Begun(id), StepName::Inbox(id)].contains(&StepName::parse(last));
+        let is_unread = self.fence() > 1 && !self.inner.kept.initialized();
+        is_unread || run.silent_until.as_ref().is_some_and(|last| !run.reached.contains(last) && !is_own(last))
     }
 
     /// Lets later calls have the signals of the dropped ones.

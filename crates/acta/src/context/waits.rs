@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use acta_core::interface::Outcome;
 use acta_core::model::steps::StepName;
-use acta_core::rules::waits::{Deadline, PendingWait, WaitAnswer, WaitCall, WaitQuestion, resolve, suspension};
+use acta_core::rules::waits::{
+    Deadline, PendingWait, WaitAnswer, WaitCall, WaitQuestion, ended_wait, resolve, suspension,
+};
 use acta_core::{Json, Name, Span, Timestamp};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -51,16 +53,20 @@ struct Unfinished<'c> {
     key: Option<String>,
     within: Vec<String>,
     since: Instant,
-    /// Whether the ledger may have bound signals to it.
+    /// Whether it is a call for signals, of whose drop the ledger has not heard in an earlier run.
     may_have_signals: bool,
+    /// Whether this run has asked the ledger about it.
+    has_asked: bool,
 }
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
         let Some(key) = self.key.take().filter(|_| !self.context.is_waiting()) else { return };
+        // A replay can lose a race against a timer although the earlier run got the signals, and acted on them.
+        let returns_signals = self.may_have_signals && (self.has_asked || !self.context.is_behind_at(&key));
         let mut run = self.context.run();
         run.unsaved.push(Unsaved::note((StepName::Dropped(&key).to_string(), Json::trusted("[]"))));
-        if self.may_have_signals {
+        if returns_signals {
             let within = std::mem::take(&mut self.within);
             run.dropped_calls.push(DroppedCall { key, within, open_for: self.since.elapsed() });
         }
@@ -220,13 +226,13 @@ impl Wait<'_> {
         let question = question(call);
         let key = question.key().unwrap_or_default();
         let note = StepName::Dropped(&key).to_string();
-        let is_for_signals = matches!(question, WaitQuestion::Signal { .. } | WaitQuestion::Inbox { .. });
         let mut unfinished = Unfinished {
             context,
             key: Some(key),
             within: within(),
             since: Instant::now(),
-            may_have_signals: is_for_signals,
+            may_have_signals: question.signal_key().is_some(),
+            has_asked: false,
         };
         let passed = async {
             start.look_for_company().await;
@@ -235,19 +241,24 @@ impl Wait<'_> {
                 context.note_that_looks_are_recorded().await?;
             }
             context.flush().await?;
+            let known = ended_wait(&*context.saved().await?, &question)?;
+            if let Some(WaitAnswer { abandoned_after: Some(millis), reached, .. }) = known {
+                unfinished.may_have_signals = false;
+                context.reach(reached);
+                return Err(self.await_abandonment(Duration::from_millis(millis)).await);
+            }
             // It may be over by now, so the winner of the race must go on first again.
             if context.saved().await?.contains_key(&note) {
-                unfinished.may_have_signals = false;
                 context.go_last().await;
-                unfinished.may_have_signals = is_for_signals;
             } else if context.has_had_races().await? {
                 // A rival that is not polled before this returns would not be counted, and the next would take its place.
                 tokio::task::yield_now().await;
             }
+            unfinished.has_asked = known.is_none();
             let answer = context.ask(question).await?;
             context.check_not_halted()?;
+            // An earlier try of the step around it has dropped it.
             if let Some(millis) = answer.abandoned_after {
-                unfinished.may_have_signals = false;
                 return Err(self.await_abandonment(Duration::from_millis(millis)).await);
             }
             if let Some((late, step)) = late.zip(answer.reached.first()).filter(|_| answer.is_new) {
@@ -268,7 +279,7 @@ impl Wait<'_> {
     async fn await_abandonment(self, open_for: Duration) -> JobError {
         self.context.await_drop(open_for).await;
         let message = format!(
-            "an earlier run dropped the wait {:?} and gave its signals back, but this run waits for it; give it a new name",
+            "an earlier run dropped the wait {:?} and went on without it, but this run waits for it; give it a new name",
             self.name
         );
         self.context.halt(JobError::for_good("step-abandoned", message))

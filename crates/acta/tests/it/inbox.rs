@@ -20,6 +20,8 @@ on_every_store! {
     a_dropped_take_leaves_its_signals_unread,
     a_run_that_waits_for_a_call_whose_signals_were_returned_fails,
     the_next_try_of_a_step_gets_the_signals_of_its_dropped_take,
+    a_step_that_fails_for_good_leaves_the_signals_of_its_dropped_take,
+    a_replay_that_drops_a_take_does_not_return_the_signals_that_were_used,
     a_patch_after_a_skipped_take_is_new,
 }
 
@@ -231,4 +233,45 @@ async fn the_next_try_of_a_step_gets_the_signals_of_its_dropped_take(bench: Benc
     }))
     .await;
     assert_eq!((output(&bench, &id).await, unread(&bench, &id).await), (json!([1]), json!([])));
+}
+
+async fn a_step_that_fails_for_good_leaves_the_signals_of_its_dropped_take(bench: Bench) {
+    let (id, ledger) = (add(&bench).await, bench.direct.clone());
+    say(&bench, &id, [1]).await;
+    drain(worker(&bench).handle(move |_: Order, context: Context| {
+        let ledger = ledger.clone();
+        async move {
+            let turn = async || {
+                drop_take(&ledger, &context).await;
+                Err::<(), _>(JobError::system("broken"))
+            };
+            assert!(context.step("turn", turn).await.is_err());
+            take(&context).await
+        }
+    }))
+    .await;
+    assert_eq!(output(&bench, &id).await, json!([1]));
+}
+
+async fn a_replay_that_drops_a_take_does_not_return_the_signals_that_were_used(bench: Bench) {
+    let handler = async |_: Order, context: Context| {
+        // After a race, every wait yields once, so a later run can drop the take.
+        tokio::select! { biased; _ = context.named("lost").wait_signal::<()>("never", None) => {}, () = std::future::ready(()) => {} }
+        context.step("before", async || Ok(())).await?;
+        let taken = if context.fence() == 1 {
+            take(&context).await?
+        } else {
+            tokio::select! { biased; taken = take(&context) => taken?, () = std::future::ready(()) => Vec::new() }
+        };
+        let used = context.step("use", async || Ok(taken)).await?;
+        rest(&context).await?;
+        Ok::<_, JobError>([used, context.named("later").take_signals("say").await?])
+    };
+    let id = add(&bench).await;
+    say(&bench, &id, [1]).await;
+    for _ in 0..2 {
+        drain(worker(&bench).handle(handler)).await;
+        bench.pass(61);
+    }
+    assert_eq!(output(&bench, &id).await, json!([[1], []]));
 }

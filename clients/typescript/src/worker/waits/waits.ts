@@ -197,7 +197,7 @@ export class Waits {
     if (typeof abandonedAfter === "number")
       run.failForGood(
         "step-abandoned",
-        `an earlier run cancelled ${wait} and gave its signals back; give it a new name`,
+        `an earlier run cancelled ${wait} and went on without it; give it a new name`,
       );
     if ((entry ?? entries) && run.returned && !run.returned.wasWaiting) this.#failAsLeft(name);
   }

@@ -38,10 +38,7 @@ impl Resolver<'_> {
         let note = StepName::Inbox(id);
         let Some(entries) = self.get::<Vec<String>>(note)? else { return Ok(None) };
         let reached = entries.iter().cloned().fold(WaitAnswer::reaching(note), WaitAnswer::and);
-        if entries.is_empty() {
-            return Ok(Some(reached));
-        }
-        self.unless_returned("inbox", id, WaitAnswer { entries, ..reached }).map(Some)
+        Ok(Some(WaitAnswer { entries, ..reached }))
     }
 
     pub(super) fn with_values(&self, answer: WaitAnswer) -> WaitAnswer {

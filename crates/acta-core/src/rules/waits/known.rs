@@ -45,6 +45,11 @@ pub fn known_waits(
                 let Some(answer) = resolver.ended(id)? else { continue };
                 (format!("signal:{id}"), answer)
             }
+            // It replaces the call's other answers, whose steps have names that sort before its own.
+            StepName::Returned(key) => {
+                let Some(answer) = resolver.abandoned(key)? else { continue };
+                (key.to_owned(), answer)
+            }
             StepName::Children(id) if resolver.get(name)? == Some(0) => {
                 let children = Some(ChildCounts::default());
                 (without_signal("children", id), WaitAnswer { children, ..WaitAnswer::reaching(name) })
@@ -62,6 +67,10 @@ pub fn known_waits(
 /// The answer to a question for signals that an earlier run has got, with the values of their entries.
 pub fn ended_wait(steps: &SavedSteps, question: &WaitQuestion) -> Result<Option<WaitAnswer>> {
     let resolver = Resolver::new(steps, Timestamp::default());
+    let Some(key) = question.signal_key() else { return Ok(None) };
+    if let Some(answer) = resolver.abandoned(&key)? {
+        return Ok(Some(answer));
+    }
     match question {
         WaitQuestion::Signal { call, signal, .. } => {
             let answer = resolver.ended(&call.signal_id(signal)?)?;
@@ -83,7 +92,7 @@ pub fn has_parallel_signal_waits(steps: &SavedSteps) -> bool {
 impl<'s> Resolver<'s> {
     fn open_signal_waits(&self) -> impl Iterator<Item = &'s str> {
         let begun = self.names().filter_map(|name| if let StepName::Begun(id) = name { Some(id) } else { None });
-        begun.filter(|id| !self.has(StepName::Ended(id)))
+        begun.filter(|id| !self.has(StepName::Ended(id)) && !self.has(StepName::Returned(&format!("signal:{id}"))))
     }
 
     /// The waits that neither an `unread` signal nor their deadline can end.

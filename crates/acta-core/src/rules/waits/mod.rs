@@ -79,6 +79,9 @@ impl<'s> Resolver<'s> {
 
     fn answer(&mut self, question: &WaitQuestion) -> Result<WaitAnswer> {
         let now = self.now;
+        if let Some(answer) = question.signal_key().map(|key| self.abandoned(&key)).transpose()?.flatten() {
+            return Ok(answer);
+        }
         match question {
             WaitQuestion::Sleep { call, until } => self.sleep(call, until.from(now)),
             WaitQuestion::Signal { call, signal, until } => self.signal(call, signal, until.map(|at| at.from(now))),

@@ -154,6 +154,11 @@ impl WaitQuestion {
         };
         Some(format!("{kind}:{}:{}:{}", call.count, short(signal), call.label().ok()?))
     }
+
+    /// The key, if the question can get signals.
+    pub fn signal_key(&self) -> Option<String> {
+        matches!(self, Self::Signal { .. } | Self::Inbox { .. }).then(|| self.key()).flatten()
+    }
 }
 
 /// A failed try of a step, and the step's options.
@@ -273,7 +278,7 @@ pub struct WaitAnswer {
     /// The values of `entries`. An answer that is known in advance leaves them out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub entry_values: Vec<Json>,
-    /// An earlier run has dropped the call after this many milliseconds, and given its signals back. It must not return.
+    /// An earlier run has dropped the call after this many milliseconds, so it must not return.
     /// Unless the handler drops it again, fail the job for good with the code `step-abandoned`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub abandoned_after: Option<u64>,

@@ -1,7 +1,7 @@
 //! Gives a job back the signals of the calls that its handler has dropped, such as the loser of a race.
 //!
 //! The ledger may have bound signals to such a call before the handler dropped it. They become the job's oldest kept
-//! signals again. The call gets a [`StepName::Returned`], so that no later run gets them there too.
+//! signals again. Every such call gets a [`StepName::Returned`], so that no later run gets any signal there.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +12,9 @@ use super::signals::End;
 use super::{Resolver, WaitAnswer};
 use crate::interface::{Claimant, Operated};
 use crate::model::StepTimes;
-use crate::model::steps::StepName;
+use crate::model::steps::{MAX_SAVED_NAME, StepName};
 use crate::rules::{Rows, Rules};
-use crate::value::{Error, JobId, Json, Name, Result};
+use crate::value::{Error, JobId, Json, Name, Result, check_size};
 
 /// An entry of the log, with its payload.
 #[derive(Deserialize)]
@@ -28,9 +28,14 @@ pub(super) struct Logged {
 }
 
 impl Resolver<'_> {
-    /// Marks the saved answer of a call, if that has returned its signals since.
-    pub(super) fn unless_returned(&self, kind: &str, id: &str, answer: WaitAnswer) -> Result<WaitAnswer> {
-        Ok(WaitAnswer { abandoned_after: self.get(StepName::Returned(&format!("{kind}:{id}")))?, ..answer })
+    /// The answer of the call with this key, if the handler has dropped it.
+    pub(super) fn abandoned(&self, key: &str) -> Result<Option<WaitAnswer>> {
+        let Some(after_ms) = self.get(StepName::Returned(key))? else { return Ok(None) };
+        let place = match key.split_once(':') {
+            Some(("inbox", id)) => StepName::Inbox(id),
+            other => StepName::Begun(other.unwrap_or_default().1),
+        };
+        Ok(Some(WaitAnswer { abandoned_after: Some(after_ms), ..WaitAnswer::reaching(place) }))
     }
 }
 
@@ -47,9 +52,10 @@ impl<R: Rows> Rules<'_, R> {
         let (mut notes, mut signals) = (BTreeSet::new(), Vec::new());
         for key in keys {
             let note = StepName::Returned(key).to_string();
-            let bound = self.signals_of(row, key)?;
-            if !bound.is_empty() && self.rows.step(row, &note)?.is_none() && notes.insert(note) {
-                signals.extend(bound);
+            if self.rows.step(row, &note)?.is_none() && notes.insert(note.clone()) {
+                self.rows.step_counts(row)?.check_room_for(&note)?;
+                check_size("length of a key", note.len(), MAX_SAVED_NAME)?;
+                signals.extend(self.signals_of(row, key)?);
             }
         }
         signals.sort_by_key(|(number, _)| *number);

@@ -97,7 +97,7 @@ impl Resolver<'_> {
 
     /// The answer of the wait with this id, if it has ended.
     pub(super) fn ended(&self, id: &str) -> Result<Option<WaitAnswer>> {
-        self.get(StepName::Ended(id))?.map(|end| self.unless_returned("signal", id, ended(id, end))).transpose()
+        Ok(self.get(StepName::Ended(id))?.map(|end| ended(id, end)))
     }
 
     fn entry(&self, number: usize) -> Result<Option<Entry>> {

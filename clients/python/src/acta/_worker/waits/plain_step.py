@@ -46,6 +46,7 @@ class PlainStep(StepCall):
             if problem:
                 raise steps.end_run(self._attempt, self._scope, problem)
             self._attempt.unsaved.drop_inside(this.scope)
+            self._attempt.unsaved.drop_signal_calls(this.scope)
             saved_as = (AWAITED_PREFIX if self._is_awaited else "") + self._slot.id
             await self._guarded(self._to_the_end(self._save, saved_as, result, this.period))
         return self._pass(saved_as)
@@ -54,7 +55,7 @@ class PlainStep(StepCall):
         attempt = self._attempt
         prepared = steps.prepare(attempt, saved_as, result)
         commits.confirm_within(attempt, self._slot.id)
-        if attempt.unsaved.notes:
+        if attempt.unsaved.notes or attempt.unsaved.due_signal_calls([]):
             steps.save_unsaved(attempt, self._scope, [])
         steps.save_result(attempt, self._slot.id, saved_as, prepared, period)
         attempt.history.last_saved = self._slot.id

@@ -34,9 +34,8 @@ def _find_objection(attempt: Attempt) -> ActaError | None:
         if pending.outcome()["outcome"] == "wait" and not pending.is_held:
             steps.save_unsaved(attempt, history.scope, attempt.unsaved.failures.copy())
         return None
-    for call in attempt.unsaved.signal_calls.copy():
-        call.is_dropped = True
-    steps.return_signals(attempt)
+    attempt.unsaved.drop_signal_calls(None)
+    steps.return_signals(attempt, [])
     if history.troubled_children > history.seen_children:
         answer = steps.ask(attempt, "unseen", children=history.troubled_children, seen=history.seen_children)
         if answer.get("unseen"):

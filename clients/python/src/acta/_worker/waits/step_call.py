@@ -129,12 +129,13 @@ class StepCall(ABC):
         while isinstance(outcome := await self._run_once(), Failed):
             inner = self._attempt.unsaved.drop_inside(self._try.scope) if self._try else []
             if self._try:
-                self._attempt.unsaved.keep_signals_inside(self._try.scope)
+                self._attempt.unsaved.drop_signal_calls(self._try.scope, self._slot.id)
             if not await self._retry(outcome.error):
                 await self._keep_place()
                 saved = saved_errors.describe(outcome.error, self._attempt.cipher.encrypts)
                 self._add_unsaved(saved, outcome.error, self._is_spent or any(each.is_spent for each in inner))
                 return outcome
+            self._attempt.unsaved.keep_signals(self._slot.id)
         if outcome is not GOES_ASYNC:
             await self._keep_place()
         return outcome

@@ -146,7 +146,7 @@ def save_unsaved(attempt: Attempt, scope: Scope, failures: list[StepFailure]) ->
     unsaved = attempt.unsaved
     try:
         with attempt.history.lock:
-            return_signals(attempt)
+            return_signals(attempt, failures)
             for failure in failures:
                 if failure in unsaved.failures:
                     if failure.note:
@@ -164,13 +164,12 @@ def save_unsaved(attempt: Attempt, scope: Scope, failures: list[StepFailure]) ->
         raise end_run(attempt, scope, error) from error.__cause__
 
 
-def return_signals(attempt: Attempt) -> None:
+def return_signals(attempt: Attempt, failures: list[StepFailure]) -> None:
     """Let later calls have the signals of the dropped ones."""
-    calls = attempt.unsaved.signal_calls
-    if dropped := [call for call in calls.copy() if call.is_dropped]:
+    if dropped := attempt.unsaved.due_signal_calls(failures):
         after_ms = round((monotonic() - min(call.began_at for call in dropped)) * 1000)
         ask(attempt, "dropped", keys=[call.key for call in dropped], afterMs=after_ms)
-        calls.difference_update(dropped)
+        attempt.unsaved.signal_calls.difference_update(dropped)
 
 
 def save(attempt: Attempt, name: str, value: Any, stored: Any, period: str | None = None) -> None:

@@ -187,9 +187,10 @@ class TransactionalStep(StepCall):
         await savepoint.flush()
         value, stored, types = steps.prepare(attempt, step, result)
         attempt.unsaved.drop_inside(this.scope)
+        attempt.unsaved.drop_signal_calls(this.scope)
         if step in self._history.unconfirmed_within:  # Those are on other connections.
             await self._request(commits.confirm_within, attempt, step)
-        if attempt.unsaved.notes:
+        if attempt.unsaved.notes or attempt.unsaved.due_signal_calls([]):
             await self._request(steps.save_unsaved, attempt, self._scope, [])
         transaction = await self._execute(record.save(stored))
         if self._slot.is_undone:

@@ -39,6 +39,8 @@ class SignalCall:
     began_at: float
     # Once this is set, it asks no further question, and its signals go back to the ledger.
     is_dropped: bool = False
+    # A step around it that has failed. It keeps its signals unless that failure is saved, or the job succeeds.
+    failed_step: str | None = None
 
 
 class Unsaved:
@@ -72,9 +74,20 @@ class Unsaved:
             self.discard(failure)
         return inner
 
-    def keep_signals_inside(self, scope: Scope) -> None:
-        """After a failed try of a step, the next try comes to the calls inside it again."""
-        self.signal_calls -= {call for call in self.signal_calls.copy() if scope in call.scope.chain}
+    def drop_signal_calls(self, scope: Scope | None, failed_step: str | None = None) -> None:
+        """The function of a step has ended, or without a `scope` the handler. A cancel may not have arrived yet."""
+        for call in self.signal_calls.copy():
+            if scope is None or scope in call.scope.chain:
+                call.is_dropped, call.failed_step = True, failed_step
+
+    def keep_signals(self, failed_step: str) -> None:
+        """The step's next try comes to the calls inside it again."""
+        self.signal_calls -= {call for call in self.signal_calls.copy() if call.failed_step == failed_step}
+
+    def due_signal_calls(self, failures: list[StepFailure]) -> list[SignalCall]:
+        """The calls that give their signals back before these failures are saved."""
+        saved = {None, *(failure.id for failure in failures)}
+        return [call for call in self.signal_calls.copy() if call.is_dropped and call.failed_step in saved]
 
     def discard(self, failure: StepFailure) -> None:
         if failure in self.failures:

@@ -86,7 +86,7 @@ class Wait(ABC, Generic[T]):
         self._attempt.unsaved.signal_calls.discard(self._signal_call)
         if self.abandoned_after is not None:
             message = (
-                f"an earlier run cancelled the wait {self._name!r} and gave its signals back, but this run waits for "
+                f"an earlier run cancelled the wait {self._name!r} and went on without it, but this run waits for "
                 "it; give it a new name"
             )
             raise steps.end_run(self._attempt, self.scope, FinalFailure(message, "step-abandoned"))
@@ -97,7 +97,7 @@ class Wait(ABC, Generic[T]):
 
     @property
     def abandoned_after(self) -> float | None:
-        """If it has given its signals back in an earlier run, the seconds for which it was open."""
+        """If an earlier run has cancelled it, the seconds for which it was open."""
         return self._answer["abandonedAfter"] / 1000 if "abandonedAfter" in self._answer else None
 
     @property
@@ -140,10 +140,11 @@ class Wait(ABC, Generic[T]):
         steps.check_start(attempt, self.scope)
         steps.read(attempt)
         with self._history.lock:
-            self._has_asked = True
+            known = self._known_answer()
+            # In this order, so that either a cancel sees the question, or the question sees the cancel.
+            self._has_asked |= not known
             if self._signal_call.is_dropped:
                 return False
-            known = self._known_answer()
             if not (known or self._answer or self._is_part_of_step):
                 commits.check_rollbacks(attempt, self.scope)
             steps.save_unsaved(attempt, self.scope, failures)
@@ -194,11 +195,16 @@ class Wait(ABC, Generic[T]):
         """The handler has cancelled it, as the loser of a race. It must not win that race in a later run."""
         self._signal_call.is_dropped = True
         unsaved, note = self._attempt.unsaved, CANCELLED_PREFIX + self.known_as
-        may_have_signals = self._signal and self._has_asked and self.abandoned_after is None
-        if may_have_signals or note not in (self._history.saved or ()):
-            unsaved.notes[note] = self._reached
-        else:
+        # A replay can lose a race against a timer although the earlier run got the signals, and acted on them.
+        is_news = self._has_asked or not (self._was_abandoned or self._history.is_behind_at(self.known_as))
+        if not (self._signal and is_news):
             unsaved.signal_calls.discard(self._signal_call)
+        if (self._signal and is_news) or note not in (self._history.saved or ()):
+            unsaved.notes[note] = self._reached
+
+    @property
+    def _was_abandoned(self) -> bool:
+        return "abandonedAfter" in self._history.known.get(self.known_as, {}).get("answer", {})
 
     def pass_if_cancelled(self) -> bool:
         """Whether an earlier run has cancelled it."""
@@ -273,6 +279,7 @@ class SignalWait(Wait[Any]):
                 if self._signal_call.is_dropped:
                     attempt.pending.remove(self)
                     return False
+                self._has_asked = True
                 answer = steps.ask(attempt, "signal", call=self._call, **self._question())
         except ValueError:
             attempt.pending.remove(self)
