@@ -101,6 +101,12 @@ def by_robot(route: str, make: Callable[[Queue], Job] = Queue.running, **fields:
     return write(f"POST /jobs/{{id}}/{route}", prepare)
 
 
+def take_signals(queue: Queue) -> Request:
+    job = queue.running()
+    question = {"kind": "inbox", "call": {"name": "inbox", "count": 1}, "signal": "say"}
+    return Request(holder(job) | {"question": question}, job["id"])
+
+
 def attachment(queue: Queue) -> Request:
     job = queue.running()
     return Request(b"content", job["id"], f"?name=a.txt&robot={ROBOT}&fence={job['fence']}")
@@ -198,6 +204,7 @@ FIGURES = [
     by_robot("progress", text="half"),
     by_robot("steps", name="step", value=1),
     by_robot("waits", question={"kind": "sleep", "call": {"name": "rest", "count": 1}, "until": 1000}),
+    write("POST /jobs/{id}/waits", take_signals, "an empty inbox"),
     by_robot("logs", text="line\n"),
     by_robot("children", step="spawn", items=[item()] * 10),
     by_robot("hold", limited, duration="1m"),

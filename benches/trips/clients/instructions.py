@@ -43,6 +43,8 @@ def priced(kinds: Counter[Kind], reports: Path, rounds: list[list[Trip]]) -> Cos
     """
     amounts, cost = [by_kind(reports, trips) for trips in rounds], []
     for kind, count in kinds.items():
+        if not kind:  # It only prepares a statement, which each connection does once.
+            continue
         seen = [each[kind] for each in amounts if kind in each]
         assert seen, f"no round under Callgrind has run {describe(kind)}"
         for rank in range(count):
