@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import sys
 import threading
 import time
 
@@ -9,6 +10,7 @@ import pytest
 from asgiref.sync import sync_to_async
 
 import acta
+from acta._worker.culprits import jobs_on_loop
 from endings import endings
 from support import TIMEOUT, background, eventually
 from support.clocks import pass_deadline
@@ -70,6 +72,28 @@ def test_a_stuck_loop_gives_back_the_neighbour_whose_run_then_goes_no_further(cl
         assert eventually(lambda: endings(client, scene.healthy)) == ["interrupted"]
         assert (client.job(scene.healthy.id).state, client.job(scene.culprit.id).state) == ("ready", "claimed")
     assert (client.result(scene.healthy.id, 0), finished) == (2, [2])
+    assert (client.job(scene.culprit.id).state, endings(client, scene.culprit)) == ("succeeded", [])
+
+
+@pytest.mark.usefixtures("impatient")
+def test_the_culprit_is_not_given_back_for_one_look_at_a_loop_that_has_gone_on(client, queue, monkeypatch):
+    async def healthy(_):
+        scene.begun.set()
+        while not scene.go.is_set():
+            await asyncio.sleep(0.01)
+
+    def look(loop):
+        if is_between_tasks.is_set() and sys._getframe(2).f_code.co_name == "give_back_neighbours":
+            is_between_tasks.clear()
+            return None
+        return jobs_on_loop(loop)
+
+    is_between_tasks, scene = threading.Event(), Scene(queue, healthy)
+    monkeypatch.setattr("acta._worker.coroutines.jobs_on_loop", look)
+    with scene:
+        eventually(lambda: endings(client, scene.healthy))
+        is_between_tasks.set()
+        eventually(lambda: not is_between_tasks.is_set())
     assert (client.job(scene.culprit.id).state, endings(client, scene.culprit)) == ("succeeded", [])
 
 

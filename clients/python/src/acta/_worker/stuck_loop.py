@@ -28,12 +28,14 @@ class StuckLoop:
         self._patience = _STUCK_AFTER
         # For how long the loop has been blocked, once it counts as stuck.
         self._stuck_for = 0.0
+        # The calls that were not blocking it at the last look.
+        self._bystanders: set[Call] = set()
 
     def is_stuck(self, blocked_for: float) -> bool:
         """Call it many times a second."""
         if blocked_for < self._stuck_for:
             # The loop has gone on after all. This program's long blocks must not keep repeating work.
-            self._patience, self._stuck_for = 2 * self._stuck_for, 0.0
+            self._patience, self._stuck_for, self._bystanders = 2 * self._stuck_for, 0.0, set()
         seen = self._watcher.last_seen
         if not seen or blocked_for <= self._patience or loops.get().is_waiting_on(seen.thread):
             return False
@@ -44,7 +46,9 @@ class StuckLoop:
 
     def give_back_neighbours(self, calls: list[Call]) -> None:
         unstarted = [call for call in calls if call.is_async and call.attempts[0].stage == "claimed"]
-        begun = [call for call in self._watcher.bystanders() if not (call.is_taken or _must_not_repeat(call))]
+        # Two looks must agree. The loop may have gone on just before one, which then takes the culprit for a bystander.
+        earlier, self._bystanders = self._bystanders, set(now := self._watcher.bystanders())
+        begun = [call for call in now if call in earlier and not (call.is_taken or _must_not_repeat(call))]
         # Work on a thread goes on, and would overlap the job's next run.
         working = jobs_on_pool_threads() if begun else set()
         for call in [*unstarted, *(call for call in begun if call.attempts[0].id not in working)]:
