@@ -195,10 +195,7 @@ export class Waits {
     const { run } = this.journal;
     const wait = `the wait ${JSON.stringify(name)}`;
     if (typeof abandonedAfter === "number")
-      run.failForGood(
-        "step-abandoned",
-        `an earlier run cancelled ${wait} and went on without it; give it a new name`,
-      );
+      run.failForGood("step-abandoned", `an earlier run cancelled ${wait} and went on without it; give it a new name`);
     if ((entry ?? entries) && run.returned && !run.returned.wasWaiting) this.#failAsLeft(name);
   }
 
