@@ -4,7 +4,7 @@
 model_shares=10
 long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) simulation-1 simulation-2 store library"
 long_parts+=" orchestrator other-crates ignored silence system failover bad-jobs client-packages templates upgrade"
-long_parts+=" bank programs private-servers frameworks previous-clients newest-postgres"
+long_parts+=" bank programs office private-servers frameworks previous-clients newest-postgres"
 
 # Filters for nextest. Every Rust test is in `soaks`, a share of the model or the simulation,
 # `silence`, `ignored` or its package's part.
@@ -67,6 +67,12 @@ long_part() {
         npm run --prefix clients/typescript --silent build -- --noCheck
         ACTA_LONG=1 ACTA_TEST_ORCHESTRATOR=$target/debug/orchestrator "$python_client/bin/python" -m pytest --quiet \
             "tests/clients/test_${1//-/_}.py"
+        ;;
+    office)
+        prepare
+        ensure_libreoffice
+        build_workspace
+        test_office "$target/debug/orchestrator"
         ;;
     client-packages)
         prepare

@@ -26,7 +26,6 @@ ensure_tools() {
     ensure_rust_test_tools
     ensure_browser
     ensure_binutils
-    ensure_libreoffice
     ensure_manual_tools
     ensure_openapi_tools
     ensure_import_linter

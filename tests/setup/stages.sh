@@ -4,7 +4,7 @@
 # These need the debug binary, PostgreSQL and the clients.
 quick_stages="rust-plain rust python typescript"
 # These need all tools and both database servers.
-rest_stages="rust-rest robots python-rest typescript-rest browser scenarios manual frameworks packages system office"
+rest_stages="rust-rest robots python-rest typescript-rest browser scenarios manual frameworks packages system"
 # shellcheck disable=SC2034 # ./test lists them.
 all_stages="build quick-tools $quick_stages format lints tools dependencies scripts docs $rest_stages"
 
@@ -65,7 +65,6 @@ stage() {
     frameworks) test_frameworks full ;;
     packages) test_packages "${target:?}/debug/orchestrator" ;;
     system) test_system "$target/debug/orchestrator" ;;
-    office) test_office "$target/debug/orchestrator" ;;
     client-packages) test_client_packages ;;
     *) return 2 ;;
     esac
@@ -95,7 +94,7 @@ run_rest_stages() {
     run_in_turn stage rust-rest system
     # `typescript-rest`, `scenarios`, `manual` and `frameworks` all rebuild the client's dist/.
     # With a third list, tests pass their time limits on a slow machine.
-    run_side_by_side stage "typescript-rest scenarios office manual frameworks" "python-rest browser packages"
+    run_side_by_side stage "typescript-rest scenarios manual frameworks" "python-rest browser packages"
     wait $checks
 }
 
