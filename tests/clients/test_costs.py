@@ -13,6 +13,7 @@ from math import lcm
 import httpx
 import psycopg
 import pytest
+from stage import IS_LONG
 
 from support import TIMEOUT, eventually
 from support.application import LANGUAGES, NAME, POLL_S, START_S
@@ -108,6 +109,7 @@ def reads_of(ledger, action, only=None):
     return reads
 
 
+@pytest.mark.skipif(not IS_LONG, reason="runs in ./test long")
 def test_a_job_reads_as_much_late_under_an_old_snapshot_as_early(stack, maintained):
     """Receipts expire and jobs are pruned. The records of adds stay, because they last for at least an hour."""
     early_jobs, late_jobs, counted_jobs, lease_s = 400, 2000, 10, 2

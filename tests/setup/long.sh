@@ -4,7 +4,7 @@
 model_shares=10
 long_parts="build build-tests features soaks $(seq -s ' ' -f 'model-%g' $model_shares) simulation-1 simulation-2 store library"
 long_parts+=" orchestrator other-crates ignored silence system failover bad-jobs client-packages templates upgrade"
-long_parts+=" bank programs office private-servers frameworks previous-clients newest-postgres"
+long_parts+=" bank costs programs robots office packages private-servers frameworks previous-clients newest-postgres"
 
 # Filters for nextest. Every Rust test is in `soaks`, a share of the model or the simulation,
 # `silence`, `ignored` or its package's part.
@@ -61,12 +61,29 @@ long_part() {
             tests/clients/test_neighbours.py tests/clients/test_bad_robots.py tests/clients/test_interruptions.py \
             tests/clients/test_endings.py tests/clients/test_recovery.py
         ;;
-    bank | programs | private-servers)
+    bank | costs | programs | private-servers)
         prepare
         build_workspace
         npm run --prefix clients/typescript --silent build -- --noCheck
         ACTA_LONG=1 ACTA_TEST_ORCHESTRATOR=$target/debug/orchestrator "$python_client/bin/python" -m pytest --quiet \
             "tests/clients/test_${1//-/_}.py"
+        ;;
+    robots)
+        prepare
+        # The tests of the worker's state machine use no provider.
+        local skipped=(--skip worker::tests --skip worker::properties)
+        for provider in file postgres; do
+            say "robots on $provider"
+            ACTA_TEST_PROVIDER=$provider run_tests run:: worker:: "${skipped[@]}"
+        done
+        say "robots through a server"
+        ACTA_TEST_PROVIDER=server run_tests worker:: importing:: attaching:: "${skipped[@]}"
+        ;;
+    packages)
+        ensure_tools
+        prepare
+        build_workspace
+        test_packages "$target/debug/orchestrator"
         ;;
     office)
         prepare

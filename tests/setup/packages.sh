@@ -6,15 +6,19 @@ ensure_binutils() { require_programs binutils readelf objdump strip; }
 # Usage: test_packages [BINARY]. With a binary, packages it under the target directory; without, builds dist/.
 # Needs ensure_python_client, ensure_browser and ensure_binutils.
 test_packages() {
-    local python=${python_client:?}/bin/python config=clients/python/pyproject.toml out=dist
-    local ruff=(--no-cache --config "$config" package packaging tests/packages)
+    local python=${python_client:?}/bin/python out=dist
     [ $# -eq 0 ] || out=$(realpath -m "${CARGO_TARGET_DIR:-target}/tmp/dist")
+    lint_packaging &&
+        ./package --out "$out" ${1:+--binary "$1"} &&
+        env ACTA_TEST_DIST="$out" ${1:+ACTA_TEST_PREBUILT=1} "$python" -m pytest --quiet tests/packages
+}
+
+lint_packaging() {
+    local python=${python_client:?}/bin/python ruff=(--no-cache --config clients/python/pyproject.toml package packaging tests/packages)
     "$python" -m ruff check "${ruff[@]}" &&
         "$python" -m ruff format --check "${ruff[@]}" &&
         "$python" -m mypy --strict --cache-dir "$python_client/mypy-cache" packaging/acta_packaging &&
-        node_modules/.bin/eslint packaging/npm &&
-        ./package --out "$out" ${1:+--binary "$1"} &&
-        env ACTA_TEST_DIST="$out" ${1:+ACTA_TEST_PREBUILT=1} "$python" -m pytest --quiet tests/packages
+        node_modules/.bin/eslint packaging/npm
 }
 
 # The hosted workflows, and the scripts that run the tests.

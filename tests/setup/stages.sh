@@ -4,7 +4,7 @@
 # These need the debug binary, PostgreSQL and the clients.
 quick_stages="rust-plain rust python typescript"
 # These need all tools and both database servers.
-rest_stages="rust-rest robots python-rest typescript-rest browser scenarios manual frameworks packages system"
+rest_stages="rust-rest python-rest typescript-rest browser scenarios manual frameworks system"
 # shellcheck disable=SC2034 # ./test lists them.
 all_stages="build quick-tools $quick_stages format lints tools dependencies scripts docs $rest_stages"
 
@@ -39,20 +39,11 @@ stage() {
     rust-plain) test_plain_rust ;;
     rust) test_rust_with_tools ;;
     rust-rest) test_remaining_rust ;;
-    robots)
-        # The tests of the worker's state machine use no provider.
-        local skipped=(--skip worker::tests --skip worker::properties)
-        for provider in file postgres; do
-            say "robots on $provider"
-            ACTA_TEST_PROVIDER=$provider run_tests run:: worker:: "${skipped[@]}"
-        done
-        say "robots through a server"
-        ACTA_TEST_PROVIDER=server run_tests worker:: importing:: attaching:: "${skipped[@]}"
-        ;;
     browser) test_browser ;;
     python) test_python_client 'not full' ;;
     python-rest)
         lint_python
+        lint_packaging
         test_python_client full
         ;;
     typescript) run_typescript_script test:quick ;;
@@ -63,8 +54,7 @@ stage() {
     scenarios) test_both_clients ;;
     manual) test_manual ;;
     frameworks) test_frameworks full ;;
-    packages) test_packages "${target:?}/debug/orchestrator" ;;
-    system) test_system "$target/debug/orchestrator" ;;
+    system) test_system "${target:?}/debug/orchestrator" ;;
     client-packages) test_client_packages ;;
     *) return 2 ;;
     esac
@@ -86,15 +76,14 @@ run_rest_stages() {
     if has_failed; then return; fi
     ensure_tools
     start_databases postgres mariadb
-    run_in_turn stage robots
-    # This has a low priority, and takes the time that the tests leave. It would keep `robots` waiting for cargo's lock.
+    # This has a low priority, and takes the time that the tests leave.
     run_buffered stage "dependencies scripts docs" &
     local checks=$!
     # Alone, because both fill the cores, and the system's actors have leases of two seconds.
     run_in_turn stage rust-rest system
     # `typescript-rest`, `scenarios`, `manual` and `frameworks` all rebuild the client's dist/.
     # With a third list, tests pass their time limits on a slow machine.
-    run_side_by_side stage "typescript-rest scenarios manual frameworks" "python-rest browser packages"
+    run_side_by_side stage "typescript-rest scenarios manual frameworks" "python-rest browser"
     wait $checks
 }
 
