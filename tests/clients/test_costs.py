@@ -205,12 +205,14 @@ def test_a_wait_for_a_result_reads_its_job_once_a_second(ledger):
 def test_twenty_idle_workers_add_at_most_ten_trips_a_second(stack, maintained, language):
     application = maintained.application(stack, language)
     application.add(QUEUE)
-    alone = len(maintained.watch(2 * POLL_S)) / (2 * POLL_S)
+    # Whole periods of both the polls and the heartbeats, so that the count does not depend on when the watch begins.
+    seconds = lcm(POLL_S, HEARTBEAT_S)
+    # The server's own trips count only once its loops are running.
+    eventually(lambda: matching(MAINTENANCE, maintained.trips_since(0)) >= 2)
+    alone = len(maintained.watch(seconds)) / seconds
     application.start_workers([QUEUE], 20)
     application.await_runs(1)
     time.sleep(START_S)
-    # Whole periods of both the polls and the heartbeats, so that the count does not depend on when the watch begins.
-    seconds = lcm(POLL_S, HEARTBEAT_S)
     trips = maintained.watch(seconds)
     statements = Counter(summary(statement) for trip in trips for statement in trip.statements)
     assert len(trips) / seconds - alone <= 10, "\n".join(
