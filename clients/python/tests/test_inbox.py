@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import sys
 from contextlib import suppress
 
 import pytest
@@ -219,3 +220,36 @@ def test_a_wait_that_a_timer_has_cancelled_takes_no_signal_in_a_replay(client, p
     client.signal(job.id, "say", 1)
     run(plain, handler)
     assert client.result(job.id) == [None, 1]
+
+
+def test_a_wait_that_is_cancelled_before_its_task_starts_takes_no_signal_in_a_replay(client, plain):
+    async def handler(item):
+        wait = asyncio.create_task(item.aio.wait_signal("say", step="first"))
+        if item.fence > 1:
+            await asyncio.wait([wait], timeout=0.3)
+        wait.cancel()
+        await asyncio.wait([wait])
+        await item.aio.wait_signal("go", step="go")
+        return [wait.cancelled(), await item.aio.take_signals("say", step="inbox")]
+
+    job = plain.enqueue(**ONCE)
+    for name in ["say", "go"]:
+        client.signal(job.id, name, 1)
+        run(plain, handler)
+    assert client.result(job.id) == [True, [1]]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="a task does not tell that it is being cancelled")
+def test_a_blocking_take_gets_the_signals_of_a_cancel_that_has_not_arrived(client, plain):
+    async def handler(item):
+        take = asyncio.create_task(item.aio.take_signals("say", step="first"))
+        while client.unread_signals(item.id):
+            await asyncio.sleep(0)
+        take.cancel()
+        client.signal(item.id, "say", 2)
+        return item.take_signals("say", step="second")
+
+    job = plain.enqueue(**ONCE)
+    client.signal(job.id, "say", 1)
+    run(plain, handler)
+    assert (client.result(job.id), client.unread_signals(job.id)) == ([1, 2], [])

@@ -200,6 +200,18 @@ pub trait Rows {
     fn first_signal(&mut self, row: u64) -> Result<Option<Name>>;
     /// Takes the oldest saved signal of that name.
     fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>>;
+    /// Takes the oldest saved signals of that name: at most `count`, and no further one once they have `bytes`.
+    fn pop_signals(&mut self, row: u64, name: &Name, count: usize, bytes: usize) -> Result<Vec<Json>> {
+        let (mut payloads, mut size) = (Vec::new(), 0);
+        while payloads.len() < count
+            && size < bytes
+            && let Some(payload) = self.pop_signal(row, name)?
+        {
+            size += payload.as_str().len();
+            payloads.push(payload);
+        }
+        Ok(payloads)
+    }
     /// The results of the job's steps, by name.
     fn steps(&mut self, row: u64) -> Result<Vec<(String, Json)>>;
     /// The names of the job's steps.

@@ -145,12 +145,12 @@ class AsyncItem:
     @misuse.needs_name('item.aio.wait_signal("paid", step="payment")')
     @_must_be_awaited
     def wait_signal(self, name: str, timeout: Duration = FOREVER, *, step: str) -> Coroutine[Any, Any, Any]:
-        return async_waits.resolve(self._attempt, waits.SignalWait(self._attempt, name, timeout, step))
+        return async_waits.resolve_signals(self._attempt, waits.SignalWait(self._attempt, name, timeout, step))
 
     @misuse.needs_name('item.aio.take_signals("say", step="inbox")')
     @_must_be_awaited
     def take_signals(self, name: str, *, step: str) -> Coroutine[Any, Any, list[Any]]:
-        return async_waits.resolve(self._attempt, waits.Inbox(self._attempt, name, step))
+        return async_waits.resolve_signals(self._attempt, waits.Inbox(self._attempt, name, step))
 
     @misuse.ends_run
     @_must_be_awaited

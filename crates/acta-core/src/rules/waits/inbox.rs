@@ -57,7 +57,7 @@ impl<R: Rows> Rules<'_, R> {
             return Ok(done(false));
         }
         let counts = self.rows.step_counts(row)?;
-        let payloads = self.pop_signals(row, &take.signal, counts)?;
+        let payloads = self.rows.pop_signals(row, &take.signal, room_for_signals(counts)?, MAX_BYTES)?;
         let (earlier, times) = (counts.of(StepKind::Entry), StepTimes::saved_by(&job, None, self.now));
         let length = earlier + payloads.len();
         let numbers = take.logged.iter().copied().chain(earlier + 1..=length);
@@ -74,25 +74,19 @@ impl<R: Rows> Rules<'_, R> {
         }
         Ok(done(true))
     }
+}
 
-    /// Removes as many kept signals as the job has room for. It is refused if there is none for even one.
-    fn pop_signals(&mut self, row: u64, signal: &Name, mut counts: StepCounts) -> Result<Vec<Json>> {
-        let names = [StepName::Entry(""), StepName::Ended("")].map(|name| name.to_string());
-        let check_room = |counts: StepCounts| names.iter().try_for_each(|name| counts.check_room_for(name));
-        counts.add(&StepName::Inbox("").to_string());
-        check_room(counts)?;
-        let (mut payloads, mut bytes) = (Vec::new(), 0);
-        while payloads.len() < MAX_SIGNALS
-            && bytes < MAX_BYTES
-            && check_room(counts).is_ok()
-            && let Some(payload) = self.rows.pop_signal(row, signal)?
-        {
-            bytes += payload.as_str().len();
-            payloads.push(payload);
-            for name in &names {
-                counts.add(name);
+/// How many kept signals a take can move to a job with these steps. It is refused if there is no room for even one.
+fn room_for_signals(mut counts: StepCounts) -> Result<usize> {
+    let names = [StepName::Entry(""), StepName::Ended("")].map(|name| name.to_string());
+    counts.add(&StepName::Inbox("").to_string());
+    for room in 0..MAX_SIGNALS {
+        for name in &names {
+            match counts.check_room_for(name) {
+                Ok(()) => counts.add(name),
+                Err(error) => return if room == 0 { Err(error) } else { Ok(room) },
             }
         }
-        Ok(payloads)
     }
+    Ok(MAX_SIGNALS)
 }

@@ -91,9 +91,8 @@ impl<R: Rows> Rules<'_, R> {
     fn keep_first(&mut self, row: u64, mut signals: Vec<(Name, Json)>) -> Result<()> {
         let names: BTreeSet<_> = signals.iter().map(|(name, _)| name.clone()).collect();
         for name in names {
-            while let Some(payload) = self.rows.pop_signal(row, &name)? {
-                signals.push((name.clone(), payload));
-            }
+            let later = self.rows.pop_signals(row, &name, usize::MAX, usize::MAX)?;
+            signals.extend(later.into_iter().map(|payload| (name.clone(), payload)));
         }
         signals.iter().try_for_each(|(name, payload)| self.rows.push_signal(row, name, payload))
     }

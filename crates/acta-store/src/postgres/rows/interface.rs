@@ -455,8 +455,15 @@ impl Rows for PgRows<'_> {
     }
 
     fn pop_signal(&mut self, row: u64, name: &Name) -> Result<Option<Json>> {
-        let params = params![row.cast_signed() => INT8, name.as_str() => TEXT];
-        self.db()?.first(statement!("pop_signal"), params)?.map(|row| codec::json(&row, 0)).transpose()
+        Ok(self.pop_signals(row, name, 1, usize::MAX)?.pop())
+    }
+
+    fn pop_signals(&mut self, row: u64, name: &Name, count: usize, bytes: usize) -> Result<Vec<Json>> {
+        let params =
+            params![row.cast_signed() => INT8, name.as_str() => TEXT, most(count) => INT8, most(bytes) => INT8];
+        let popped = self.db()?.all(statement!("pop_signals"), params)?;
+        let by_age = popped.iter().map(|signal| Ok((get::<i64>(signal, 0)?, codec::json(signal, 1)?)));
+        Ok(by_age.collect::<Result<BTreeMap<_, _>>>()?.into_values().collect())
     }
 
     fn steps(&mut self, row: u64) -> Result<Vec<(String, Json)>> {

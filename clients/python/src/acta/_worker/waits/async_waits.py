@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from contextvars import Context
 from functools import partial
 from typing import Any, TypeVar
@@ -23,6 +24,35 @@ _TICK = 0.1
 _Waits = list[Wait[Any]]
 
 
+def resolve_signals(attempt: Attempt, wait: Wait[T]) -> Coroutine[Any, Any, T]:
+    """Like `resolve`, but a cancel also counts if the task never starts, or the handler goes on before it arrives."""
+
+    checks = attempt.unsaved.cancel_checks
+
+    def note_if(is_cancelled: Callable[[], bool]) -> None:
+        if is_cancelled() and checks.pop(wait.key, None):
+            _note_cancel(attempt, wait)
+
+    async def run() -> T:
+        count_cancels = getattr(asyncio.current_task(), "cancelling", int)  # Python 3.10 cannot tell.
+        earlier = count_cancels()
+        checks[wait.key] = partial(note_if, lambda: count_cancels() > earlier)
+        try:
+            return await resolve(attempt, wait)
+        finally:
+            checks.pop(wait.key, None)
+
+    call = run()
+    checks[wait.key] = partial(note_if, lambda: inspect.getcoroutinestate(call) == inspect.CORO_CLOSED)
+    return call
+
+
+def _note_cancel(attempt: Attempt, wait: Wait[Any]) -> None:
+    attempt.pending.abandon(wait.key)
+    if attempt.is_handlers_cancel(wait.scope):
+        wait.note_cancel()
+
+
 async def resolve(attempt: Attempt, wait: Wait[T]) -> T:
     if rival := wait.rival:
         await attempt.calls.let_cancellations_arrive()
@@ -34,9 +64,7 @@ async def resolve(attempt: Attempt, wait: Wait[T]) -> T:
         try:
             await _wait_until_over(attempt, wait, racer)
         except asyncio.CancelledError:
-            attempt.pending.abandon(wait.key)
-            if attempt.is_handlers_cancel(wait.scope):
-                wait.note_cancel()
+            _note_cancel(attempt, wait)
             raise
         finally:
             attempt.order.waits.remove(racer)

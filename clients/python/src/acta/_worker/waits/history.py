@@ -183,10 +183,10 @@ class History:
         """Whether the run is repeating what an earlier one has reported."""
         return self._last is not None and self._last not in self.reached
 
-    def is_behind_at(self, key: str) -> bool:
+    def is_behind_at(self, key: str, is_first_run: bool) -> bool:
         """Whether the earlier runs have gone on beyond the call for signals with this key, and this run has not."""
         own = [f"acta.wait:{kind}:{key.partition(':')[2]}" for kind in ("until", "inbox")]
-        return self.saved is None or (self.is_silent and self._last not in own)
+        return (self.saved is None and not is_first_run) or (self.is_silent and self._last not in own)
 
     @property
     def is_blocking(self) -> bool:

@@ -106,6 +106,8 @@ def check_start(attempt: Attempt, scope: Scope) -> None:
         raise refuse(attempt, scope, error) from None
     if scope.outer and any(each.is_void for each in scope.chain):
         raise ActaError(f"a try of the step {scope.id!r} has ended, so it cannot start another step or a wait")
+    for check in attempt.unsaved.cancel_checks.copy().values():
+        check()
 
 
 async def await_cancel(attempt: Attempt, seconds: float) -> None:

@@ -1,7 +1,7 @@
 """The failures of a run's steps, and its notes. They are saved only once the handler goes on from them."""
 
 import sys
-from collections.abc import Set
+from collections.abc import Callable, Set
 from dataclasses import dataclass
 from typing import Any
 from weakref import ref
@@ -48,6 +48,8 @@ class Unsaved:
         self.failures: list[StepFailure] = []
         self.notes: dict[str, Any] = {}
         self.signal_calls: set[SignalCall] = set()
+        # For each async call for signals, what notes a cancel of it that its own code has not seen.
+        self.cancel_checks: dict[object, Callable[[], None]] = {}
         # Every failure that the run has raised, inner steps first.
         self._raised: list[StepFailure] = []
 
@@ -111,4 +113,4 @@ class Unsaved:
         """Let go of the errors, whose tracebacks hold the handler's locals."""
         for failure in self._raised:
             failure.error = None
-        self.failures, self._raised = [], []
+        self.failures, self._raised, self.cancel_checks = [], [], {}

@@ -196,7 +196,8 @@ class Wait(ABC, Generic[T]):
         self._signal_call.is_dropped = True
         unsaved, note = self._attempt.unsaved, CANCELLED_PREFIX + self.known_as
         # A replay can lose a race against a timer although the earlier run got the signals, and acted on them.
-        is_news = self._has_asked or not (self._was_abandoned or self._history.is_behind_at(self.known_as))
+        is_behind = self._history.is_behind_at(self.known_as, is_first_run=self._attempt.fence == 1)
+        is_news = self._has_asked or not (self._was_abandoned or is_behind)
         if not (self._signal and is_news):
             unsaved.signal_calls.discard(self._signal_call)
         if (self._signal and is_news) or note not in (self._history.saved or ()):

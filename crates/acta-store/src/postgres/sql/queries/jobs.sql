@@ -110,10 +110,14 @@ SELECT acta._now(NULL)
 -- name: signals
 SELECT g.name, CASE WHEN $2 THEN g.payload ELSE 'null' END FROM acta.signals g WHERE g.job = $1 ORDER BY g.signal + 0
 
--- name: pop_signal
+-- name: pop_signals
 DELETE FROM acta.signals
-WHERE signal = (SELECT min(g.signal) FROM acta.signals g WHERE g.job = $1 AND g.name = $2)
-RETURNING payload
+WHERE signal = ANY (ARRAY(
+    SELECT f.signal
+    FROM (SELECT g.signal, sum(octet_length(g.payload)) OVER (ORDER BY g.signal) - octet_length(g.payload) AS before
+          FROM acta.signals g WHERE g.job = $1 AND g.name = $2 ORDER BY g.signal LIMIT $3) f
+    WHERE f.before < $4))
+RETURNING signal, payload
 
 -- name: prunable
 SELECT {STATE}
