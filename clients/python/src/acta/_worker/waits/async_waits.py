@@ -30,7 +30,8 @@ def resolve_signals(attempt: Attempt, wait: Wait[T]) -> Coroutine[Any, Any, T]:
     checks = attempt.unsaved.cancel_checks
 
     def note_if(is_cancelled: Callable[[], bool]) -> None:
-        if is_cancelled() and checks.pop(wait.key, None):
+        if is_cancelled():
+            checks.pop(wait.key, None)
             _note_cancel(attempt, wait)
 
     async def run() -> T:
