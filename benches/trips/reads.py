@@ -31,7 +31,9 @@ def read(route: str, path: str = "", *, case: str = "", cached: bool = False) ->
 CACHED = "/alerts", "/events", "/metrics", "/queues", "/readyz", "/ui", "/ui/queues", "/ui/workers"
 OF_THE_LEDGER = "audit failures healthz imports jobs openapi.json outbox schedules workers"
 OF_A_QUEUE = "demand drains items items/mapping lanes limits trend"
-OF_A_JOB = "attachments attachments/{attachment} children children/counts explanation graph history logs signals steps"
+OF_A_JOB = (
+    "attachments attachments/{attachment} children children/counts explanation graph history logs signals steps stream"
+)
 PAGES = "api audit drains failures imports jobs lab outbox schedules"
 
 FIGURES = [

@@ -107,6 +107,12 @@ def take_signals(queue: Queue) -> Request:
     return Request(holder(job) | {"question": question}, job["id"])
 
 
+def later_events(queue: Queue) -> Request:
+    job, items = queue.running(), [{"step": "", "values": ["token"] * 10}]
+    queue.client.post(f"/jobs/{job['id']}/stream", **holder(job), batch=1, items=items)
+    return Request(holder(job) | {"batch": 2, "items": items}, job["id"])
+
+
 def attachment(queue: Queue) -> Request:
     job = queue.running()
     return Request(b"content", job["id"], f"?name=a.txt&robot={ROBOT}&fence={job['fence']}")
@@ -206,6 +212,8 @@ FIGURES = [
     by_robot("waits", question={"kind": "sleep", "call": {"name": "rest", "count": 1}, "until": 1000}),
     write("POST /jobs/{id}/waits", take_signals, "an empty inbox"),
     by_robot("logs", text="line\n"),
+    by_robot("stream", batch=1, items=[{"step": "", "values": ["token"]}]),
+    write("POST /jobs/{id}/stream", later_events, "a later batch"),
     by_robot("children", step="spawn", items=[item()] * 10),
     by_robot("hold", limited, duration="1m"),
     write("POST /jobs/{id}/attachments", attachment),

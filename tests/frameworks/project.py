@@ -114,6 +114,19 @@ class Project:
         for job in jobs:
             self.wait_for(job["id"], "succeeded")
 
+    def check_stream(self) -> None:
+        """A browser's events come while the job is unfinished, and go on to its end."""
+        (job_id,) = sql(self.database, "SELECT id FROM acta.enqueue('plain/unserved', '{}')")
+        with httpx.stream(
+            "GET", f"http://127.0.0.1:{self.port}/events/{job_id}", timeout=TIMEOUT, trust_env=False
+        ) as sent:
+            events = (
+                json.loads(line.removeprefix("data: ")) for line in sent.iter_lines() if line.startswith("data: ")
+            )
+            assert (sent.headers["content-type"], next(events)["state"]) == ("text/event-stream", "ready")
+            self.orchestrator("jobs", "cancel", job_id)
+            assert [(event["type"], event["state"]) for event in events] == [("end", "cancelled")]
+
     def running(self) -> dict[int, str]:
         """The command lines of the processes in the folder, which includes those in other sessions."""
         found = {}

@@ -46,6 +46,7 @@ def test_fastapi_commits_a_job_with_its_order(fastapi: Project) -> None:
     assert [fastapi.post(f"/orders/{order}").status_code for order in (1, 1, 2)] == [200, 500, 200]
     assert sql(fastapi.database, "SELECT id FROM orders ORDER BY id") == ["1", "2"]
     fastapi.check_shipped(1, 2)
+    fastapi.check_stream()
     fastapi.terminate()
     fastapi.check_nothing_is_left()
 

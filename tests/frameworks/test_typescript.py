@@ -172,6 +172,7 @@ def check_web_server(project: Project, command: str) -> None:
     assert project.post("/orders/1").json()["created"]
     project.check_shipped(1)
     assert project.private_servers() == 1
+    project.check_stream()
 
     job_id = project.add("slow")
     project.wait_for(job_id, "claimed")
@@ -211,7 +212,7 @@ def test_express_runs_its_jobs(project: Project) -> None:
 def test_next_runs_its_jobs(project: Project, is_standalone: bool) -> None:
     # Its bundler refuses links that leave the project.
     install(project, links=False)
-    project.copy("app/orders/[id]/route.ts", "instrumentation.ts")
+    project.copy("app/orders/[id]/route.ts", "app/events/[job]/route.ts", "instrumentation.ts")
     project.append("jobs.ts", SLOW)
     project.append("tsconfig.json", json.dumps(NEXT_TSCONFIG))
     project.env |= {"NEXT_TELEMETRY_DISABLED": "1", "HOSTNAME": "127.0.0.1"}

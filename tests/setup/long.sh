@@ -105,8 +105,10 @@ long_part() {
         ;;
     frameworks)
         ensure_frameworks long
+        ensure_browser
         build_workspace
         test_frameworks long
+        node --test --test-reporter=spec tests/browser/agent.js
         ;;
     upgrade)
         ensure_postgres

@@ -78,6 +78,25 @@ def work(item):
     assert [client.result(job.id, 0) for job in jobs] == [3, 3]
 
 
+def test_the_run_after_a_crash_replaces_the_events_of_its_step(client, queue, write):
+    write("""
+@worker.handler
+def work(item):
+    def answer():
+        item.emit(item.fence)
+        item.progress("the event is written")
+        if item.fence == 1:
+            os._exit(1)
+
+    item.emit("begin")
+    item.step("plan", int)
+    item.step("answer", answer)
+""")
+    job = queue.enqueue(max_attempts=2, backoff="none")
+    run(COMMAND, "app", "--until-idle")
+    assert [event.value for event in client.stream(job.id, timeout=0) if event.type == "data"] == ["begin", 2]
+
+
 def test_a_crash_is_noticed_although_the_application_reaps_its_children(client, queue, write):
     write("""
 import signal

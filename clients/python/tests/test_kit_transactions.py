@@ -244,3 +244,15 @@ def test_djangos_test_case_counts_as_no_transaction(shop):
     run(
         sys.executable, "-B", "-m", "unittest", "never_committing", SHOP=shop, PYTHONPATH=path, ACTA_ORCHESTRATOR=BINARY
     )
+
+
+@pytest.mark.parametrize(("place", "driver"), [("ledger", "psycopg"), ("sqlite", "dbapi")])
+def test_a_signal_reaches_the_job_of_its_own_transaction_at_the_commit(acta_server, acta_client, shop, place, driver):
+    queue = acta_client.queue("plain/orders")
+    with getattr(databases, f"with_{driver}")(shop) as connection:
+        staged = queue.enqueue_in(connection, key="order 7")
+        queue.signal_in(connection, staged.id or "order 7", "paid", 1)
+    with suppress(Rollback), getattr(databases, f"with_{driver}")(shop) as connection:
+        queue.signal_in(connection, "order 7", "paid", 2)
+        raise Rollback
+    assert acta_client.unread_signals("order 7") == [acta.Signal("paid", 1)]

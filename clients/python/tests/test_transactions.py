@@ -288,3 +288,35 @@ def test_a_session_with_several_binds_is_told_what_to_pass(ledger, queue):
         with pytest.raises(TypeError, match=r"session\.connection"):
             queue.enqueue_in(session)
         assert queue.enqueue_in(session.connection(bind_arguments={"mapper": Order})).created
+
+
+@pytest.mark.parametrize(
+    ("place", "driver"), [("ledger", "psycopg"), ("ledger", "asyncpg"), ("postgres", "sqlalchemy"), ("sqlite", "dbapi")]
+)
+def test_a_signal_shares_the_fate_of_its_transaction(shop, queue, place, driver):
+    def signal(job, payload):
+        async def main():
+            async with begin(url) as connection:
+                await (
+                    acta.AsyncClient("http://acta.invalid").queue(queue.name).signal_in(connection, job, "say", payload)
+                )
+                if payload == "lost":
+                    raise Rollback
+
+        if "async" in driver:
+            return asyncio.run(main())
+        with begin(url) as connection:
+            acta.Client("http://acta.invalid").queue(queue.name).signal_in(connection, job, "say", payload)
+            if payload == "lost":
+                raise Rollback
+
+    (url, server), begin = shop, getattr(databases, f"with_{driver}")
+    with acta.Client(server.url) as client:
+        job = client.queue(queue.name).enqueue(key="order 7")
+        with pytest.raises(Rollback):
+            signal(job.id, "lost")
+        signal(job.id, text := TEXT.removesuffix("\udcff"))
+        signal("order 7", 2)
+        if place != "ledger":
+            deliver(url, server)
+        assert client.unread_signals(job.id) == [acta.Signal("say", text), acta.Signal("say", 2)]

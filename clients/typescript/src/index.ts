@@ -2,6 +2,7 @@ export type { Attachment } from "./attachments/attachment.js";
 export type { Attachments, SaveOptions } from "./attachments/attachments.js";
 export type { NewAttachment } from "./attachments/source.js";
 export { type ActionOptions, Client, type ClientOptions, type LinkOptions } from "./clients/client.js";
+export { eventStream, type EventStreamOptions, sendEventStream } from "./clients/event-stream.js";
 export type { FindOptions, Queue } from "./clients/queue.js";
 export { encryption, type EncryptionOptions, type Enqueue, type Middleware } from "./hooks/middleware.js";
 export { defineJob, type JobDefinition, type JobSpecification } from "./items/definition.js";
@@ -51,7 +52,9 @@ export type {
 export { JobFailedError } from "./model/job.js";
 export type { Stored } from "./model/json.js";
 export type { AnySignals, Signal, SignalName, SignalPayload } from "./model/signals.js";
+export { type AnyEvents, type Emission, type StreamEvent, voids } from "./model/stream.js";
 export type { Duration, Time } from "./model/time.js";
+export type { StreamOptions } from "./producing/feed.js";
 export type { KeyOptions } from "./producing/lookup.js";
 export type { Schedule, ScheduleOptions } from "./producing/schedules.js";
 export type { CallOptions } from "./runtime/bounds.js";

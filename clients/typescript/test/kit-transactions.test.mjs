@@ -65,6 +65,19 @@ for (const [place, open] of Object.entries(SHOPS)) {
     return { ...shop, opaque: { dialect, query: shop.query } };
   }
 
+  test(`${place}: a signal reaches the job of its own transaction at the commit`, { full }, async (context) => {
+    const { connections, run } = await openShop(context);
+    const [client, [connection]] = [new Client({ url: (await ownServer(context)).url }), connections];
+    await run("BEGIN");
+    const { id = "order 7" } = await client.enqueue(charge, null, { key: "order 7", connection });
+    await client.signal(charge.ref(id), "paid", 1, { connection });
+    await run("SAVEPOINT lost");
+    await client.signal(charge.ref(id), "paid", 2, { connection });
+    await run("ROLLBACK TO SAVEPOINT lost");
+    await run("COMMIT");
+    assert.deepEqual(await client.unreadSignals("order 7"), [{ name: "paid", payload: 1 }]);
+  });
+
   test(`${place}: what commits reaches only the test's ledger, and can skip time`, { full }, async (context) => {
     const { url, client, connections, opaque, run } = await openShop(context);
     const createdBefore = new Client();

@@ -187,3 +187,15 @@ test("a synchronous SQLite transaction holds its job, and an error rolls it back
     assert.deepEqual(counts(), [1, 1]);
   }
 });
+
+test("a signal in a synchronous transaction follows the job that it has staged", async (context) => {
+  const { database, url, query } = sqliteDatabase(context);
+  database.exec(await ddl("sqlite"));
+  const [{ client, queue }, connection, key] = [fixture(server), { dialect: "sqlite", query }, unique("order")];
+  database.transaction(() => {
+    void queue.enqueue(null, { key, connection });
+    void client.signal(key, "paid", 1, { queue: queue.name, connection });
+  })();
+  await orchestrator(server, "outbox", "relay", "--source", url, "--until-idle");
+  assert.deepEqual(await client.unreadSignals(key), [{ name: "paid", payload: 1 }]);
+});

@@ -114,3 +114,18 @@ test("no statement follows a timeout", async (context) => {
   await database.query("SELECT");
   assert.equal(statements.length, 1);
 });
+
+test("a signal commits or rolls back with the transaction", async (context) => {
+  const database = await connect(context, url);
+  const { client, queue } = fixture(server);
+  const ship = defineJob({ name: "ship", queue: queue.name });
+  const added = await client.enqueue(ship, null, { key: "order 7" });
+  const lose = (connection) => client.signal(ship.ref(added.id), "paid", 1, { connection }).then(() => assert.fail());
+  await assert.rejects(TRANSACTIONS.pg(database, lose), assert.AssertionError);
+  await TRANSACTIONS.pg(database, async (connection) => {
+    assert.throws(() => client.signal(added, "paid", 2, { connection }), /needs the option queue/);
+    await client.signal(ship.ref("order 7"), "paid", 2n ** 62n, { connection, wake: true });
+    assert.deepEqual(await client.unreadSignals(added), []);
+  });
+  assert.deepEqual(await client.unreadSignals(added), [{ name: "paid", payload: 2n ** 62n }]);
+});

@@ -363,3 +363,17 @@ test("a private server's jobs have transactional steps", { full: true }, async (
   const { state, writes } = await read(added);
   assert.deepEqual([state, writes], ["succeeded", ["charge 2"]]);
 });
+
+test("a step's events precede its commit, and its repeat after a rollback replaces them", async (context) => {
+  const { client, database, run } = await openShop(context);
+  const job = await run(async (job) => {
+    const charge = (word) => job.step("charge", () => job.emit(word), { connection: database });
+    await database.query("BEGIN");
+    await charge("first");
+    await database.query("ROLLBACK");
+    await transaction(database, () => charge("second"));
+    if (job.attempts === 1) throw new Error("again");
+  }, RETRIED);
+  const [{ value }, { state }] = await Array.fromAsync(client.stream(job));
+  assert.deepEqual([value, state], ["second", "succeeded"]);
+});

@@ -16,7 +16,7 @@ const DISCONNECTED = "Disconnected from the server. This page may be out of date
 
 const live = document.getElementById("live");
 const toggle = find("#live-toggle", HTMLElement);
-let isPaused = sessionStorage.getItem("acta-paused") === "true";
+export let isPaused = sessionStorage.getItem("acta-paused") === "true";
 /** @type {EventSource | undefined} */
 let events;
 let timer = 0;

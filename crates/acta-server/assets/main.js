@@ -6,6 +6,7 @@ import "./filters.js";
 import "./forms.js";
 import "./json-view.js";
 import "./log.js";
+import "./stream.js";
 import { api } from "./api.js";
 import { find, onClick } from "./dom.js";
 import { localiseTimes } from "./times.js";

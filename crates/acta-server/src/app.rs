@@ -159,9 +159,9 @@ impl App {
         admit(&self.waiting, "long polls and event streams")
     }
 
-    /// Admits a wait for a job's result. A separate limit keeps such waits from locking out the workers that they need.
+    /// Admits a wait for a job's result or stream. A separate limit keeps such waits from locking out the workers that they need.
     pub(crate) fn admit_following(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        admit(&self.following, "waits for results")
+        admit(&self.following, "waits for results and streams")
     }
 }
 

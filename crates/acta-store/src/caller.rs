@@ -5,8 +5,7 @@ use std::future::Future;
 use acta_core::interface::{Enqueued, JobBatch, Settlement};
 use acta_core::{Definition, Namespace, Result};
 
-use crate::Opened;
-use crate::StepConnection;
+use crate::{CallerSignal, Opened, StepConnection};
 
 /// Restricts [`Caller`] to the drivers that this crate supports.
 pub trait Sealed {}
@@ -26,6 +25,9 @@ pub trait Caller: Sealed + StepConnection + Send {
         enqueue: &JobBatch,
         definition: Option<&Definition>,
     ) -> impl Future<Output = Result<Vec<Enqueued>>> + Send;
+
+    /// Sends a signal.
+    fn signal(&mut self, ledger: &Opened, signal: &CallerSignal) -> impl Future<Output = Result<()>> + Send;
 
     /// Applies a settlement whose outcome is a success.
     fn complete(

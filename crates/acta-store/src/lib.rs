@@ -76,7 +76,7 @@ pub use redact::redacted;
 pub use sqlite::SqliteStore;
 #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 pub use steps::StepConnection;
-pub use steps::{CANCELLED, CallerStep, StepAction, TransactionFault};
+pub use steps::{CANCELLED, CallerSignal, CallerStep, StepAction, TransactionFault};
 
 /// An empty store in memory, with repeatable ids.
 ///

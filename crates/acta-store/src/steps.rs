@@ -1,10 +1,23 @@
 //! Saving steps on an application's connection.
 
 use acta_core::model::Period;
-use acta_core::{JobId, Json, Namespace};
+use acta_core::{JobId, Json, Name, Namespace};
 
 #[cfg(any(feature = "sqlite", feature = "file", feature = "postgres"))]
 use crate::Opened;
+
+/// A signal in an application's transaction.
+#[derive(Clone, Debug)]
+pub struct CallerSignal {
+    /// The job's queue.
+    pub queue: Namespace,
+    /// The job.
+    pub id: JobId,
+    /// The signal's name.
+    pub name: Name,
+    /// Its data.
+    pub payload: Json,
+}
 
 /// A request about a step, in an application's transaction.
 #[derive(Clone, Copy, Debug)]

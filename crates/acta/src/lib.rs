@@ -42,7 +42,7 @@ pub use acta_core::{
 };
 #[cfg(any(feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use acta_store::Caller;
-pub use context::{Children, Context, Step, Wait};
+pub use context::{Children, Context, Step, Stream, Wait};
 pub use encryption::Encryption;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 pub use enqueue::caller::Wake;
@@ -52,6 +52,7 @@ pub use enqueue::prepare::Prepared;
 pub use error::JobError;
 pub use ledger::Ledger;
 pub use middleware::{Middleware, Next, NextBatch};
+pub use ops::StreamEvent;
 pub use schedule::{BusinessDay, Calendar, Missed, Overlap, Schedule, ScheduleStatus, Scheduler};
 pub use shutdown::shutdown_signal;
 pub use worker::Worker;
@@ -81,6 +82,7 @@ mod manual {
         "docs/guides/outbox",
         "docs/guides/recipes",
         "docs/guides/schedules",
+        "docs/guides/streams",
         "docs/guides/testing",
         "docs/guides/waits",
         "docs/guides/workers",

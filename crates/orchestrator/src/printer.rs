@@ -144,6 +144,14 @@ impl Printer {
         Ok(())
     }
 
+    /// Prints a part of a job's text to stdout at once.
+    pub(crate) fn text(&self, text: &str) -> Result<()> {
+        let lines = text.split('\n').map(|line| if self.to_terminal { safe(line) } else { Cow::Borrowed(line) });
+        let mut out = std::io::stdout().lock();
+        out.write_all(lines.collect::<Vec<_>>().join("\n").as_bytes())?;
+        Ok(out.flush()?)
+    }
+
     /// Echoes a running job's output to stderr.
     pub(crate) fn live(&self, line: &str) {
         let line = if self.errors_to_terminal { safe(line) } else { Cow::Borrowed(line) };

@@ -28,6 +28,7 @@ from ._model.errors import (
 )
 from ._model.job import Added, Failure, Job, Staged
 from ._model.remainder import Remainder
+from ._model.stream import StreamEvent
 from ._model.wire import FOREVER
 from ._model.workflow import ChildCounts, Graph, GraphEdge, GraphNode, JobResult, LinkStatus, Retried, Signal, Spawned
 from ._producing.schedule import Schedule, ScheduleOptions
@@ -83,6 +84,7 @@ __all__ = [
     "Spawned",
     "Staged",
     "StepTimedOut",
+    "StreamEvent",
     "SystemException",
     "Task",
     "Unavailable",

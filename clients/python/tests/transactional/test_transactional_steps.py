@@ -562,3 +562,29 @@ def test_an_isolated_handler_with_a_private_server_writes_once(tmp_path):
         shop = Shop(url, "psycopg")
         printed = run(sys.executable, tmp_path / "app.py", SHOP=f"{url} {shop.table}", ACTA_ORCHESTRATOR=BINARY)
         assert (printed.split(), shop.writes) == (["uncommitted", "succeeded"], ["x"])
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "async_psycopg"])
+def test_a_step_emits_live_and_its_repeat_after_a_rollback_replaces_its_events(shop, finish, client):
+    async def scenario(item):
+        async def emit(word):
+            item.emit(word)
+            eventually(lambda: word in values(item.id))
+
+        with suppress(Rollback):
+            async with shop.transaction() as connection:
+                await shop.step(item, connection, "charge", then=partial(emit, "first"))
+                raise Rollback
+        async with shop.transaction() as connection:
+            await shop.step(item, connection, "charge", then=partial(emit, "second"))
+        if item.fence == 1:
+            raise RuntimeError("after the commit")
+
+    def values(job_id):
+        events = []
+        with suppress(TimeoutError):
+            events.extend(client.stream(job_id, timeout=0))
+        return [event.value for event in events if event.type == "data"]
+
+    job = finish(scenario, max_attempts=2)
+    assert (job.state, values(job.id)) == ("succeeded", ["second"])

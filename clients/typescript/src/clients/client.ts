@@ -3,20 +3,22 @@ import { Attachments } from "../attachments/attachments.js";
 import { chooseCipher } from "../encryption/choice.js";
 import { type Hooks, hooksOf, type Middleware } from "../hooks/middleware.js";
 import { targetOf } from "../items/batch.js";
-import type { JobDefinition } from "../items/definition.js";
+import { definitionOf, type JobDefinition } from "../items/definition.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "../items/enqueued.js";
 import type { Item, JobOptions, WithPayload } from "../items/items.js";
-import { refuseUnknown } from "../model/errors.js";
+import { refuseUnknown, ValidationError } from "../model/errors.js";
 import type { ChildCounts, Graph, Job, JobRef, LinkedJob, LinkStatus, Retried } from "../model/job.js";
 import { isFinished, JobFailedError, toChildCounts, toJob, toLinkedJob } from "../model/job.js";
 import { encode, type Stored, withMember } from "../model/json.js";
-import { checkFlag, jobPath, keyHeader } from "../model/names.js";
+import { checkFlag, checkLabel, checkName, jobPath, keyHeader, qualify } from "../model/names.js";
 import type { Signal, SignalName, SignalPayload } from "../model/signals.js";
+import type { StreamEvent } from "../model/stream.js";
 import { type Duration, limitMs } from "../model/time.js";
 import type { Wire } from "../model/wire.js";
 import { Announcer } from "../private-server/announcer.js";
 import { PrivateTransport } from "../private-server/transport.js";
 import { isDatabaseUrl } from "../private-server/url.js";
+import { Feed, type StreamOptions, toEvent } from "../producing/feed.js";
 import { KEY_OPTIONS, type KeyOptions, withJobId } from "../producing/lookup.js";
 import { Producer } from "../producing/producer.js";
 import {
@@ -119,9 +121,16 @@ export interface ActionOptions extends CallOptions {
 
 const OPTIONS = ["url", "token", "ca", "timeout", "outbox", "relay", "wake", "logger", "middleware", "encrypt"];
 
-type Of<Input, Result = unknown, Signals = unknown> = JobDefinition<Input, Result, unknown, Signals>;
+type Of<Input, Result = unknown, Signals = unknown, Events = unknown> = JobDefinition<
+  Input,
+  Result,
+  unknown,
+  Signals,
+  Events
+>;
 
-type SignalOptions = KeyOptions & { idempotencyKey?: string | undefined };
+type SignalOptions = KeyOptions &
+  ({ idempotencyKey?: string | undefined; connection?: undefined } | TransactionOptions);
 type SignalArguments<Payload> = undefined extends Payload
   ? [payload?: Payload, options?: SignalOptions]
   : [payload: Payload, options?: SignalOptions];
@@ -164,7 +173,7 @@ export class Client {
   }
 
   /**
-   * For the test kit.
+   * For the test kit and `eventStream`.
    * @internal
    */
   get http(): Http {
@@ -182,17 +191,17 @@ export class Client {
   }
 
   /** Adds one job. The result can stand for its id in any other call. */
-  enqueue<Input, Result, Signals = unknown>(
-    job: Of<Input, Result, Signals>,
+  enqueue<Input, Result, Signals = unknown, Events = unknown>(
+    job: Of<Input, Result, Signals, Events>,
     payload: NoInfer<Input>,
     options?: JobOptions & EnqueueOptions,
-  ): Promise<Added<Result, Signals>>;
+  ): Promise<Added<Result, Signals, Events>>;
   /** Adds one job in your transaction. */
-  enqueue<Input, Result, Signals = unknown>(
-    job: Of<Input, Result, Signals>,
+  enqueue<Input, Result, Signals = unknown, Events = unknown>(
+    job: Of<Input, Result, Signals, Events>,
     payload: NoInfer<Input>,
     options: JobOptions & TransactionOptions,
-  ): Promise<Added<Result, Signals> | Staged>;
+  ): Promise<Added<Result, Signals, Events> | Staged>;
   enqueue(
     job: JobDefinition,
     payload: unknown,
@@ -202,17 +211,17 @@ export class Client {
   }
 
   /** Adds all items or none, up to 32 MiB in total. */
-  enqueueMany<Input, Result, Signals = unknown>(
-    job: Of<Input, Result, Signals>,
+  enqueueMany<Input, Result, Signals = unknown, Events = unknown>(
+    job: Of<Input, Result, Signals, Events>,
     items: Iterable<Item<NoInfer<Input>>>,
     options?: EnqueueOptions,
-  ): Promise<Added<Result, Signals>[]>;
+  ): Promise<Added<Result, Signals, Events>[]>;
   /** Adds all items in your transaction. */
-  enqueueMany<Input, Result, Signals = unknown>(
-    job: Of<Input, Result, Signals>,
+  enqueueMany<Input, Result, Signals = unknown, Events = unknown>(
+    job: Of<Input, Result, Signals, Events>,
     items: Iterable<Item<NoInfer<Input>>>,
     options: TransactionOptions,
-  ): Promise<(Added<Result, Signals> | Staged)[]>;
+  ): Promise<(Added<Result, Signals, Events> | Staged)[]>;
   enqueueMany(
     job: JobDefinition,
     items: Iterable<Item<unknown>>,
@@ -288,6 +297,21 @@ export class Client {
     }
   }
 
+  /**
+   * Yields the events that a job emits, with its progress and states, until its `end`. The job is given by its id or
+   * {@link KeyOptions | key}. `timeout` bounds the wait for each event, which has no bound by default.
+   */
+  async *stream<Result = unknown, Events = unknown>(
+    job: string | JobRef<Result, unknown, Events>,
+    options: StreamOptions = {},
+  ): AsyncGenerator<StreamEvent<Events, Result>, void> {
+    const feed = new Feed(this.#http, job, options);
+    for (let page = await feed.open(); ; page = await feed.nextEvents()) {
+      for (const raw of page) yield toEvent(feed.decrypt(raw)) as StreamEvent<Events, Result>;
+      if (feed.hasEnded) return;
+    }
+  }
+
   /** Reads a job's whole log. */
   async logs(job: string | JobRef, options: CallOptions = {}): Promise<string> {
     refuseUnknown(options, CALL_OPTIONS);
@@ -344,14 +368,33 @@ export class Client {
   /**
    * Sends a signal for `waitForSignal` or `takeSignals` to a job, given by its id or {@link KeyOptions | key}. A job gets
    * at most one signal for each `idempotencyKey`, which is random by default.
+   *
+   * With a `connection`, the signal is sent when your transaction commits, in the same way as an enqueue. That needs the
+   * job's `queue`, or a definition's `ref`. If the job is missing or has finished, a ledger in your database refuses the
+   * statement, and a relay quarantines the outbox's row.
    */
   signal<Signals, Name extends SignalName<Signals>>(
     job: string | JobRef<unknown, Signals>,
     name: Name,
     ...rest: SignalArguments<SignalPayload<NoInfer<Signals>, NoInfer<Name>>>
   ): Promise<void>;
-  async signal(job: string | JobRef, name: string, payload?: unknown, options: SignalOptions = {}): Promise<void> {
-    refuseUnknown(options, ["idempotencyKey", ...KEY_OPTIONS]);
+  signal(job: string | JobRef, name: string, payload?: unknown, options: SignalOptions = {}): Promise<void> {
+    const { cipher } = this.#http;
+    if ((options as SignalOptions | null)?.connection === undefined) return this.#send(job, name, payload, options);
+    // Not `async`, so that an error rolls a synchronous transaction back.
+    refuseUnknown(options, ["connection", "wake", ...KEY_OPTIONS]);
+    const queue = options.queue ?? definitionOf(job)?.queue;
+    if (!queue) throw new ValidationError("a signal in a transaction needs the option queue, or a definition's ref");
+    const target = checkLabel("a job's id or key", typeof job === "string" ? job : job.id);
+    cipher.refuseLateKeys();
+    const json = cipher.encrypt("payload", encode("payload", payload), target);
+    return this.#producer
+      .signal(qualify(queue), target, checkName("a signal's name", name), json, options)
+      .then(() => undefined);
+  }
+
+  async #send(job: string | JobRef, name: string, payload: unknown, options: SignalOptions): Promise<void> {
+    refuseUnknown(options, ["idempotencyKey", "connection", "wake", ...KEY_OPTIONS]);
     const keyed = { "idempotency-key": keyHeader(options.idempotencyKey ?? randomUUID()) };
     const json = encode("payload", payload);
     this.#http.cipher.refuseLateKeys();

@@ -174,6 +174,11 @@ export interface components {
             inFile: string;
             inJob: string;
         };
+        Emitted: {
+            marks: {
+                [key: string]: string[];
+            };
+        };
         EndReason: "failed" | "timed-out" | "worker-lost" | "waited" | "released" | "cancelled" | "shut-down" | "outage" | "interrupted" | "batch-failed" | "held" | "missing-key" | "not-started" | "conflict";
         Exception: {
             code?: string;
@@ -453,6 +458,7 @@ export interface components {
         Plan: {
             alone?: boolean;
             batchDivisor?: number;
+            hasStream?: boolean;
             late?: components["schemas"]["Span"];
             oftenInterrupted?: boolean;
             once?: boolean;
@@ -559,6 +565,10 @@ export interface components {
             changed: number;
             refusals: components["schemas"]["ItemResult"][];
             refused: number;
+        };
+        Rewind: {
+            keep?: number | null;
+            step?: string;
         };
         RunFacts: {
             afterSignal?: boolean;
@@ -675,6 +685,43 @@ export interface components {
             waitsForAny: boolean;
         };
         StopCause: "timeout" | "cancel" | "shutdown" | "lost" | "held-back";
+        StreamEvent: {
+            cursor: string;
+            job: components["schemas"]["JobId"];
+            number: number;
+            step: string | null;
+            stream: components["schemas"]["Name"] | null;
+            type: "data";
+            value: components["schemas"]["Json"];
+        } | {
+            cursor: string;
+            from: number;
+            job: components["schemas"]["JobId"];
+            step: string | null;
+            type: "reset";
+        } | {
+            cursor: string;
+            job: components["schemas"]["JobId"];
+            text: string;
+            type: "progress";
+        } | {
+            cursor: string;
+            job: components["schemas"]["JobId"];
+            state: components["schemas"]["State"];
+            type: "state";
+        } | {
+            cursor: string;
+            error: components["schemas"]["Exception"] | null;
+            job: components["schemas"]["JobId"];
+            output: components["schemas"]["Json"];
+            state: components["schemas"]["State"];
+            type: "end";
+        };
+        StreamPage: {
+            ended: boolean;
+            items: components["schemas"]["StreamEvent"][];
+            next: string;
+        };
         Suspension: {
             actor?: components["schemas"]["Label"];
             name?: components["schemas"]["Name"];

@@ -33,9 +33,15 @@ declare const TYPES: unique symbol;
 const DEFINITION = Symbol.for("acta-client.definitionOfRef");
 
 /** A kind of job, from `defineJob`. Producers pass an `Input`, and the handler turns a `Payload` into a `Result`. */
-export class JobDefinition<Input = unknown, Result = unknown, Payload = Stored<Input>, Signals = unknown> {
+export class JobDefinition<
+  Input = unknown,
+  Result = unknown,
+  Payload = Stored<Input>,
+  Signals = unknown,
+  Events = unknown,
+> {
   /** Exists only in the type. */
-  declare readonly [TYPES]?: { input: Input; result: Result; payload: Payload; signals: Signals };
+  declare readonly [TYPES]?: { input: Input; result: Result; payload: Payload; signals: Signals; events: Events };
   readonly name: string;
   /** The qualified name. */
   readonly queue: string;
@@ -61,32 +67,40 @@ export class JobDefinition<Input = unknown, Result = unknown, Payload = Stored<I
   }
 
   /** The same definition, with the type of its result. */
-  returning<NewResult>(): JobDefinition<Input, NewResult, Payload, Signals> {
-    return this as unknown as JobDefinition<Input, NewResult, Payload, Signals>;
+  returning<NewResult>(): JobDefinition<Input, NewResult, Payload, Signals, Events> {
+    return this as unknown as JobDefinition<Input, NewResult, Payload, Signals, Events>;
   }
 
   /**
    * The same definition, with the payload's type for each of its signals, as in `receiving<{ say: string }>()`. Another
    * name or payload then does not compile, in its handler or for a job from `enqueue` or `ref`.
    */
-  receiving<NewSignals extends object>(): JobDefinition<Input, Result, Payload, NewSignals> {
-    return this as unknown as JobDefinition<Input, Result, Payload, NewSignals>;
+  receiving<NewSignals extends object>(): JobDefinition<Input, Result, Payload, NewSignals, Events> {
+    return this as unknown as JobDefinition<Input, Result, Payload, NewSignals, Events>;
   }
 
   /**
-   * Gives a job's id the types of this definition's result and signals, for `Client.result` and `Client.signal`.
+   * The same definition, with the value's type for each name of its events, as in `emitting<{ tokens: string }>()`. It
+   * types `job.emit` and `Client.stream`.
+   */
+  emitting<NewEvents extends object>(): JobDefinition<Input, Result, Payload, Signals, NewEvents> {
+    return this as unknown as JobDefinition<Input, Result, Payload, Signals, NewEvents>;
+  }
+
+  /**
+   * Gives a job's id the types of this definition's result, signals and events, for the calls of `Client`.
    *
    * For the calls with {@link KeyOptions}, it also takes a job's `key`, which they look for only among this definition's
    * jobs: `client.signal(checkout.ref("order-7"), "paid")`. They refuse the id of a job in another queue.
    */
-  ref(idOrKey: string): JobRef<Result, Signals> {
+  ref(idOrKey: string): JobRef<Result, Signals, Events> {
     return Object.defineProperty({ id: checkLabel("a job's id or key", idOrKey) }, DEFINITION, { value: this });
   }
 }
 
 /**
  * Defines a kind of job for producers and workers to share. The payload's type comes from `schema`, the result's from
- * `returning`, and those of its signals from `receiving`.
+ * `returning`, those of its signals from `receiving`, and those of its events from `emitting`.
  */
 export function defineJob<Input = unknown, Result = unknown, Payload = Input>(
   specification: JobSpecification<Input, Payload> & { schema: Schema<Input, Payload> },

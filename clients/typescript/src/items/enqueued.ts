@@ -48,7 +48,7 @@ export interface TransactionOptions extends CallOptions {
 }
 
 /** A job in the ledger. */
-export interface Added<Result = unknown, Signals = unknown> extends JobRef<Result, Signals> {
+export interface Added<Result = unknown, Signals = unknown, Events = unknown> extends JobRef<Result, Signals, Events> {
   /** False for a duplicate, and when the `idempotencyKey` has been used before. */
   readonly created: boolean;
   /** True for a duplicate whose payload is not that of the existing job. */

@@ -87,7 +87,12 @@ export type Item<Input> = JobOptions & WithPayload<Input>;
 export type NamedItem = Item<unknown> & { name?: string | undefined };
 
 type Times = Partial<Record<"runAt" | "expiresAt" | "scheduledAt", Moment>>;
-export type Fields = Omit<Wire<"NewItem">, "payload" | "unique" | keyof Times> & Times;
+export type Fields = Omit<Wire<"NewItem">, "payload" | "unique" | keyof Times> & Times & SignalField;
+
+/** In a transaction, an item may stand for a signal to the job with this id or key. */
+interface SignalField {
+  signalTo?: string;
+}
 
 export interface CheckedItem {
   /** What the caller passed. It is a copy, because a generator may reuse its object. */

@@ -11,6 +11,7 @@ import type { Connection } from "../transaction/connection.js";
 import type { ChildCounts, FinalFailure, LinkedJob, LinkStatus } from "./job.js";
 import type { Stored } from "./json.js";
 import type { AnySignals, SignalName, SignalPayload } from "./signals.js";
+import type { AnyEvents, Emission } from "./stream.js";
 import type { Duration, Time } from "./time.js";
 
 /** What a step's function gets. */
@@ -121,7 +122,7 @@ export interface Children {
  * A call after the handler has returned is refused. If nothing catches that, as in `forEach(async …)`, the job fails
  * with the code `not-awaited`, unless it has its outcome already.
  */
-export interface ActiveJob<Payload = unknown, Signals = AnySignals> {
+export interface ActiveJob<Payload = unknown, Signals = AnySignals, Events = AnyEvents> {
   readonly id: string;
   /** With a schema, the validator's output. Middleware sees the stored payload first, and may replace it. */
   payload: Payload;
@@ -183,6 +184,15 @@ export interface ActiveJob<Payload = unknown, Signals = AnySignals> {
 
   /** Appends a line to the job's log. A replay appends none until it has passed its last saved step. */
   log(text: string): Promise<void>;
+
+  /**
+   * Adds an event to the job's stream, which `Client.stream` reads: a JSON value of up to 1 MiB, and a name for it.
+   *
+   * It does not wait for the ledger. Its promise is pending only while the buffer is full, so await it where events can
+   * come fast. Events are durable before their step is saved or their job settles. A replay emits nothing again, and
+   * code that runs again replaces its earlier events. A refused event fails the job, even if nothing awaits it.
+   */
+  emit(...event: Emission<Events>): Promise<void>;
 
   /**
    * Adds a file as a result of this claim, replacing one of the same name. It works after the job's signal was aborted,

@@ -13,14 +13,17 @@ export type LinkStatus = Wire<"LinkStatus">;
 
 declare const RESULT: unique symbol;
 declare const SIGNALS: unique symbol;
+declare const EVENTS: unique symbol;
 
-/** A job's id, with the types of its result and its signals. */
-export interface JobRef<Result = unknown, Signals = unknown> {
+/** A job's id, with the types of its result, its signals and its events. */
+export interface JobRef<Result = unknown, Signals = unknown, Events = unknown> {
   readonly id: string;
   /** Exists only in the type. */
   readonly [RESULT]?: Result;
   /** Exists only in the type. */
   readonly [SIGNALS]?: Signals;
+  /** Exists only in the type. */
+  readonly [EVENTS]?: Events;
 }
 
 /** A job's latest failure. */
@@ -158,7 +161,8 @@ function queueOf(raw: Wire<"Item">): string {
   return `${inJobQueue ? "jobs" : "transactions"}/${raw.queue ?? ""}`;
 }
 
-function toFailure(raw: Wire<"Exception"> | null | undefined): Failure | undefined {
+/** @internal */
+export function toFailure(raw: Wire<"Exception"> | null | undefined): Failure | undefined {
   if (!raw) return undefined;
   const { kind, message, code, details, step } = raw;
   return { kind, message, code: code ?? undefined, details, step: step ?? undefined };

@@ -44,17 +44,19 @@ const LARGE_INTEGER = /^-?\d{16,}$/;
 
 /** Serializes a payload, output, step or signal within the ledger's limits. `undefined` becomes `null`. */
 export function encode(what: string, value: unknown): string {
+  return checkSize(what, encodeAnySize(what, value), "as JSON");
+}
+
+export function encodeAnySize(what: string, value: unknown): string {
   if (value === undefined) return "null";
-  let text;
   try {
-    text = isOrdinary(value, 0) ? JSON.stringify(value) : (write(value, what, "", []) ?? "null");
+    return isOrdinary(value, 0) ? JSON.stringify(value) : (write(value, what, "", []) ?? "null");
   } catch (error) {
     // A getter or a `toJSON` may throw.
     throw error instanceof ActaError
       ? error
       : new ValidationError(`${what} cannot be saved as JSON: ${messageOf(error)}`);
   }
-  return checkSize(what, text, "as JSON");
 }
 
 export function checkSize(what: string, text: string, form: string): string {

@@ -13,11 +13,12 @@ import { limitMs } from "../model/time.js";
 import type { Wire } from "../model/wire.js";
 import type { Announcer } from "../private-server/announcer.js";
 import { isPostgresUrl } from "../private-server/url.js";
-import { bounded, CALL_OPTIONS, CallSignal, checkSignal, onAbort } from "../runtime/bounds.js";
+import { bounded, CALL_OPTIONS, CallSignal, checkSignal, onAbort, type Scope } from "../runtime/bounds.js";
 import { program } from "../runtime/program.js";
 import type { Post } from "../sharing/caller.js";
 import { Lines } from "../sharing/lines.js";
 import { adapt, type Database } from "../transaction/connection.js";
+import type { Enqueue } from "../transaction/postgres.js";
 import { writerOf } from "../transaction/writer.js";
 import { batchTryMs, type Http, type Request } from "../transport/http.js";
 
@@ -75,7 +76,7 @@ export class Producer {
     }
     const connection = (options as Options | null)?.connection;
     const database = connection === undefined ? undefined : adapt(connection);
-    if (database?.maybeSynchronous) return this.#stageAtOnce(database, queue, makeBatch(), options);
+    if (database?.maybeSynchronous) return this.#stageAtOnce(database, queue, makeBatch(), checked(options));
     return bounded(options, this.http.timeoutMs, async (scope) => {
       const batch = makeBatch();
       const wake = checkFlag("wake", options.wake ?? this.wake);
@@ -88,30 +89,45 @@ export class Producer {
           for (const item of items) item.givenQueue = batch.target.givenQueue;
           return this.#lines.add(queue, items, options.idempotencyKey, scope, (...all) => this.#post(queue, ...all));
         }
-        const enqueue = { queue, items, outbox: this.http.outbox, wake };
-        const writer = writerOf(this.http, this.announcer);
-        if (database.dialect !== "postgres") return writer.toOutbox(database, enqueue, scope.signal);
-        const createLedger = isPostgresUrl(this.http.transport.url()) ? () => this.http.send(OPEN, scope) : undefined;
-        return writer.toPostgres(database, { createLedger, ...enqueue }, scope.signal);
+        return this.#write(database, { queue, items, outbox: this.http.outbox, wake }, scope);
       });
     });
   }
 
-  /** Runs the statement before it returns, so that the job cannot be written after the transaction has ended. */
+  /** Sends a signal in the caller's transaction. In an outbox, the lane keeps the signals of one job in order. */
+  signal(queue: string, job: string, name: string, payload: string, options: Options): Promise<unknown> {
+    const database = adapt(options.connection);
+    const items = [{ given: {}, payload, fields: { signalTo: job, lane: job, name } }];
+    const enqueue = { queue, items, outbox: this.http.outbox, wake: checkFlag("wake", options.wake ?? this.wake) };
+    const written = database.maybeSynchronous
+      ? this.#writeAtOnce(database, queue, items, checked(options))
+      : bounded(options, this.http.timeoutMs, async (scope) => this.#write(database, enqueue, scope));
+    return this.#announced(written, options);
+  }
+
+  #write(database: Database, enqueue: Enqueue, scope: Scope): (Added | Staged)[] | Promise<(Added | Staged)[]> {
+    const writer = writerOf(this.http, this.announcer);
+    if (database.dialect !== "postgres") return writer.toOutbox(database, enqueue, scope.signal);
+    const createLedger = isPostgresUrl(this.http.transport.url()) ? () => this.http.send(OPEN, scope) : undefined;
+    return writer.toPostgres(database, { createLedger, ...enqueue }, scope.signal);
+  }
+
   #stageAtOnce(database: Database, queue: string, batch: Batch, options: Options): Promise<Staged[]> {
-    if (options.timeout !== undefined) limitMs("timeout", options.timeout);
-    checkSignal(options.signal);
-    options.signal?.throwIfAborted();
     return writeThroughAtOnce(this.hooks, batch, (items) => {
       adaptToTransaction(items, options);
-      const enqueue = { queue, items, outbox: this.http.outbox, wake: false };
-      const ended = new CallSignal();
-      const staged = items.length === 0 ? [] : writerOf(this.http, this.announcer).toOutbox(database, enqueue, ended);
-      if (Array.isArray(staged)) return Promise.resolve(staged);
-      return bounded(options, this.http.timeoutMs, ({ signal }) => {
-        onAbort(signal, () => ended.abort(signal.reason));
-        return staged;
-      });
+      return this.#writeAtOnce(database, queue, items, options);
+    });
+  }
+
+  /** Runs the statement before it returns, so that the job cannot be written after the transaction has ended. */
+  #writeAtOnce(database: Database, queue: string, items: CheckedItem[], options: Options): Promise<Staged[]> {
+    const enqueue = { queue, items, outbox: this.http.outbox, wake: false };
+    const ended = new CallSignal();
+    const staged = items.length === 0 ? [] : writerOf(this.http, this.announcer).toOutbox(database, enqueue, ended);
+    if (Array.isArray(staged)) return Promise.resolve(staged);
+    return bounded(options, this.http.timeoutMs, ({ signal }) => {
+      onAbort(signal, () => ended.abort(signal.reason));
+      return staged;
     });
   }
 
@@ -133,6 +149,14 @@ export class Producer {
       replaced,
     }));
   }
+}
+
+/** For a statement that runs before `bounded` could refuse the call. */
+function checked(options: Options): Options {
+  if (options.timeout !== undefined) limitMs("timeout", options.timeout);
+  checkSignal(options.signal);
+  options.signal?.throwIfAborted();
+  return options;
 }
 
 function adaptToTransaction(items: CheckedItem[], options: Options): void {

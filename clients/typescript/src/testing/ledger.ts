@@ -4,8 +4,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ActaError, ApiError, LeaseLostError } from "../model/errors.js";
-import { withMember } from "../model/json.js";
+import { decode, encode, withMember } from "../model/json.js";
 import type { Wire } from "../model/wire.js";
+import { withJobId } from "../producing/lookup.js";
 import { shared } from "../runtime/copies.js";
 import { clearInterval, performance, setInterval } from "../runtime/timers.js";
 import { get, Http } from "../transport/http.js";
@@ -146,6 +147,14 @@ export class TestLedger {
   async #addJobs({ name, queue, items }: Entry): Promise<string[]> {
     // With the key, two processes may deliver the same entry.
     const headers = { "idempotency-key": name };
+    const [first] = decode(this.journal.withLedgerIds(items)) as [
+      { signalTo?: string; name: string; payload: unknown },
+    ];
+    if (first.signalTo) {
+      const body = withMember({ name: first.name }, "payload", encode("payload", first.payload));
+      const send = (id: string, ofQueue = {}) => this.#post(`/jobs/${id}/signal`, body, { ...headers, ...ofQueue });
+      return withJobId(this.http, first.signalTo, { queue }, send).then(() => []);
+    }
     const added = await this.#post<Wire<"AddedItems">>(`/queues/${queue}/items`, `{"items":${items}}`, headers);
     return added.items.map(({ id }) => id);
   }

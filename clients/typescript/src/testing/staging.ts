@@ -75,7 +75,7 @@ async function divert(ledger: TestLedger, database: Database, enqueue: Enqueue, 
   if (level !== "READ COMMITTED")
     throw new ActaError(`the ledger requires a READ COMMITTED transaction, but this one is ${level}`);
   const url = await observable(ledger, database);
-  const results = await predict(ledger, enqueue.queue, enqueue.items);
+  const results = enqueue.items[0]?.fields.signalTo ? [] : await predict(ledger, enqueue.queue, enqueue.items);
   const ids = results.map(({ id }) => id);
   ledger.journal.add({ ...newEntry(enqueue, url), transaction: await transactionOf(run), ids });
   return results;

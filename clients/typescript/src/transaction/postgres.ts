@@ -36,6 +36,7 @@ const ENQUEUE = `
   SELECT id, created::text AS created, payload_differs::text AS differs FROM acta.enqueue_many($1::text, $2::text::json)
   WHERE (SELECT format FROM acta.ledger WHERE one) >= ${MIN_FORMAT}`;
 
+const SIGNAL = "SELECT acta.signal($1::text, $2::text, $3::text, $4::text::json) AS id";
 const WAKE = "SELECT acta.wake($1::text)::text AS woken";
 const INSUFFICIENT_PRIVILEGE = "42501";
 const QUEUE_FULL = "ACTA8";
@@ -77,7 +78,11 @@ export async function enqueueOnPostgres(
     if (identity) withLedger.add(identity);
   }
 
-  const rows = await query(ENQUEUE, [queue, formatItems(items, nowMs)]).catch((error: unknown) => {
+  const [{ fields, payload }] = items as [CheckedItem];
+  const written = fields.signalTo
+    ? query(SIGNAL, [queue, fields.signalTo, String(fields.name), payload])
+    : query(ENQUEUE, [queue, formatItems(items, nowMs)]);
+  const rows = await written.catch((error: unknown) => {
     const full = findCause(error, ({ code }) => code === QUEUE_FULL);
     if (full) throw Object.assign(new QueueFullError(messageOf(full)), { cause: error });
     if (identity) withLedger.delete(identity);

@@ -44,6 +44,7 @@ async function executeOne(call: Call): Promise<void> {
   let output;
   try {
     if (run.attempt.isInDoubt) await run.check();
+    if (run.emitter) await run.emitter.flush();
     run.admit();
     output = await call.leavable(() => around(withTracing(hooks).handle, run.job, chain));
   } catch (error) {

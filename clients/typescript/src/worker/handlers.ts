@@ -8,6 +8,7 @@ import { ActaError, ValidationError } from "../model/errors.js";
 import type { FinalFailure } from "../model/job.js";
 import { checkName } from "../model/names.js";
 import type { AnySignals } from "../model/signals.js";
+import type { AnyEvents } from "../model/stream.js";
 import type { Duration } from "../model/time.js";
 
 /**
@@ -17,8 +18,8 @@ import type { Duration } from "../model/time.js";
  * saved, the job has a business failure with the code `invalid-outcome`. Its work is not repeated: if a job queue
  * retries it, that attempt fails at once.
  */
-export type Handler<Payload = unknown, Result = unknown, Signals = AnySignals> = (
-  job: ActiveJob<Payload, Signals>,
+export type Handler<Payload = unknown, Result = unknown, Signals = AnySignals, Events = AnyEvents> = (
+  job: ActiveJob<Payload, Signals, Events>,
 ) => Result | PromiseLike<Result>;
 
 /** Its job has the name, key, payload and metadata of the one that has failed, and an id and attempts of its own. */
@@ -39,8 +40,8 @@ export type BatchResults<Result = unknown> =
  * If it throws, its jobs run again in smaller batches, without using an attempt, until the bad one is alone. `signal` is
  * aborted when the whole call should stop. A job's own is also aborted when only that job is cancelled or lost.
  */
-export type BatchHandler<Payload = unknown, Result = unknown, Signals = AnySignals> = (
-  jobs: readonly ActiveJob<Payload, Signals>[],
+export type BatchHandler<Payload = unknown, Result = unknown, Signals = AnySignals, Events = AnyEvents> = (
+  jobs: readonly ActiveJob<Payload, Signals, Events>[],
   batch: { readonly signal: AbortSignal },
 ) => BatchResults<Result> | PromiseLike<BatchResults<Result>>;
 

@@ -14,6 +14,7 @@ import type { Call } from "./call.js";
 import { type Facts, fromError, type Outcome, stopped, succeeded, withFacts, withoutKey } from "./outcome.js";
 import { excuse } from "./unawaited.js";
 import { Branches, passTurns } from "./waits/branches.js";
+import type { Emitter } from "./waits/emitter.js";
 import { countLulls } from "./waits/lulls.js";
 import { failStepsAround, isInFailedTry, isInRunningStep, stepsOf } from "./waits/step-context.js";
 
@@ -46,6 +47,8 @@ export class Run {
   /** Hears that the job has its outcome, with the failure if it or its batch has failed. */
   onEnd: Parameters<ActiveJob["onEnd"]>[0] | undefined;
   ending: Ending | undefined;
+  /** Set once the job has a stream. */
+  emitter: Emitter | undefined;
   /** Set once the handler has thrown, although its middleware may still be running. */
   raised: { error: unknown } | undefined;
   /** Set once the handler has returned. If the job was waiting by then, the handler may have caught that. */
@@ -297,7 +300,13 @@ export class Run {
     }
     this.#streams?.forEach((stream) => stream.destroy());
     const { attempt, call, queueWorker } = this;
-    const { ending } = this;
+    const { ending, emitter } = this;
+    if (emitter && !attempt.lost) {
+      const { name } = this.#choose(reached, thrown, isOfCall).outcome;
+      if (name === "succeeded" || (name === "wait" && !this.#suspension?.hold)) emitter.endTry("");
+      // The emitter has made a failure the outcome.
+      await emitter.flush().catch(() => undefined);
+    }
     if (ending && !attempt.lost) {
       const { name } = this.#choose(reached, thrown, isOfCall).outcome;
       if (name === "succeeded" || name === "wait") await ending.prepare(name).catch((error) => this.veto(error));

@@ -1,10 +1,10 @@
 import type { Attachment } from "../attachments/attachment.js";
 import type { Attachments } from "../attachments/attachments.js";
 import type { NewAttachment } from "../attachments/source.js";
-import { targetNamed, targetOf } from "../items/batch.js";
+import { handled, targetNamed, targetOf } from "../items/batch.js";
 import { isDefinition, type JobDefinition } from "../items/definition.js";
 import type { NamedItem } from "../items/items.js";
-import type { Metadata } from "../items/metadata.js";
+import { handlerContext, type Metadata } from "../items/metadata.js";
 import type {
   ActiveJob,
   Children,
@@ -18,7 +18,7 @@ import type {
 import { refuseUnknown, ValidationError } from "../model/errors.js";
 import { dateOf, type FinalFailure, type LinkedJob, type LinkStatus } from "../model/job.js";
 import { clip, type Stored } from "../model/json.js";
-import { checkFlag } from "../model/names.js";
+import { checkFlag, checkName } from "../model/names.js";
 import { type Duration, limitMs, moment, type Time } from "../model/time.js";
 import type { CallOptions } from "../runtime/bounds.js";
 import { adapt } from "../transaction/connection.js";
@@ -31,10 +31,14 @@ import { Run } from "./run.js";
 import { Durable } from "./waits/durable.js";
 import { Journal } from "./waits/journal.js";
 import { checkErrorClasses } from "./waits/saved-error.js";
+import { isInFailedTry, isInRunningStep, stepsOf } from "./waits/step-context.js";
 import { checkStepName } from "./waits/step-names.js";
 import { policyOf } from "./waits/tries.js";
 
 const MAX_PROGRESS_BYTES = 4096;
+const FOREIGN_CALLBACK =
+  "an event comes from a callback that may serve a step, as of a shared socket; " +
+  "wrap the callback in AsyncLocalStorage.bind, inside the step";
 
 export function createRun(attempt: Attempt, call: Call): Run {
   return new Run(attempt, call, (run) => new RunningJob(run));
@@ -57,6 +61,7 @@ class RunningJob implements ActiveJob {
   readonly scheduledAt: Date | undefined;
   readonly timeoutAt: Date | undefined;
   readonly #run: Run;
+  readonly #context = handlerContext();
   // Made on first use, because most handlers need none of them.
   #madeJournal: Journal | undefined;
   #madeDurable: Durable | undefined;
@@ -79,6 +84,7 @@ class RunningJob implements ActiveJob {
     this.fence = fence;
     this.scheduledAt = dateOf(raw.scheduledAt);
     this.timeoutAt = dateOf(raw.timeoutAt);
+    if ("hasStream" in run.attempt.plan) run.emitter = this.#journal.emitter;
   }
 
   get signal(): AbortSignal {
@@ -115,6 +121,28 @@ class RunningJob implements ActiveJob {
       const fields = { text: checkText(text).toWellFormed().replace(/\n?$/, "\n") };
       if (!(await this.#isSilent())) await this.#journal.report("logs", fields);
     });
+  }
+
+  emit(value: unknown, options: { stream?: string | undefined } = {}): Promise<void> {
+    const run = this.#run;
+    const { attempt } = run;
+    // A try that has failed or timed out may go on, and must not write into the next.
+    if (isInFailedTry(attempt)) return Promise.resolve();
+    if (attempt.lost || (run.hasEnded && !isInRunningStep(attempt)))
+      return run.track(
+        () => run.check(),
+        () => "emit",
+      );
+    const { emitter } = this.#journal;
+    try {
+      refuseUnknown(options, ["stream"]);
+      if (options.stream !== undefined) checkName("a stream's name", options.stream);
+      if (handlerContext() !== this.#context && this.#madeDurable?.tries.isRunning && stepsOf(attempt).length === 0)
+        throw new ValidationError(FOREIGN_CALLBACK);
+      return emitter.emit(value, options.stream) ?? Promise.resolve();
+    } catch (error) {
+      return handled(Promise.try(() => emitter.refuse(error)));
+    }
   }
 
   attach(file: NewAttachment, options: CallOptions = {}): Promise<Attachment> {

@@ -166,9 +166,9 @@ export class Worker {
   }
 
   /** Handles the jobs of a definition. */
-  handle<Result, Payload, Signals = unknown>(
-    job: JobDefinition<unknown, Result, Payload, Signals>,
-    handler: Handler<NoInfer<Payload>, NoInfer<Result>, NoInfer<Signals>>,
+  handle<Result, Payload, Signals = unknown, Events = unknown>(
+    job: JobDefinition<unknown, Result, Payload, Signals, Events>,
+    handler: Handler<NoInfer<Payload>, NoInfer<Result>, NoInfer<Signals>, NoInfer<Events>>,
   ): this;
   /** Handles the jobs of a name, in each of the worker's queues. */
   handle(name: string, handler: Handler): this;
@@ -179,10 +179,10 @@ export class Worker {
   }
 
   /** Handles the jobs of a definition in batches. Each batch takes one slot, and each job gets its own outcome. */
-  handleBatch<Result, Payload, Signals = unknown>(
-    job: JobDefinition<unknown, Result, Payload, Signals>,
+  handleBatch<Result, Payload, Signals = unknown, Events = unknown>(
+    job: JobDefinition<unknown, Result, Payload, Signals, Events>,
     options: BatchOptions,
-    handler: BatchHandler<NoInfer<Payload>, NoInfer<Result>, NoInfer<Signals>>,
+    handler: BatchHandler<NoInfer<Payload>, NoInfer<Result>, NoInfer<Signals>, NoInfer<Events>>,
   ): this;
   /** The same for the jobs of a name. */
   handleBatch(name: string, options: BatchOptions, handler: BatchHandler): this;

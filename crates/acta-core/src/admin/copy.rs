@@ -1,7 +1,9 @@
 //! Copying a whole ledger into another.
 
 use super::checks;
-use crate::interface::{CopyPreconditions, FileStep, FileWrite, Finding, Mark, Openness, QueueFilter, Store, parts};
+use crate::interface::{
+    ChunkQuery, CopyPreconditions, FileStep, FileWrite, Finding, Mark, Openness, QueueFilter, Store, parts,
+};
 use crate::value::{Error, Result, Timestamp};
 
 /// Checks, without changing anything, that the source can be copied and that a target could accept its data.
@@ -82,11 +84,26 @@ pub async fn copy_with_progress(
                 to.append_log(id.clone(), from.read_log(id, copied).await?, None).await?;
             }
             copy_attachments(from, to, &queue.namespace).await?;
+            copy_streams(from, to, &queue.namespace).await?;
         }
         to.mark(Mark::Arrived).await?;
     }
     let jobs: u64 = overview.queues.iter().flat_map(|(_, tallies)| tallies.values()).sum();
     Ok((overview.queues.len(), usize::try_from(jobs).unwrap_or(usize::MAX)))
+}
+
+/// The chunks keep their numbers, so that readers can resume in the target.
+async fn copy_streams(from: &dyn Store, to: &dyn Store, queue: &crate::value::Namespace) -> Result<()> {
+    for stream in from.streams(queue.clone()).await? {
+        let mut copied = 0;
+        loop {
+            let chunks = from.read_stream(stream.clone(), ChunkQuery::After(copied)).await?;
+            let Some(last) = chunks.last() else { break };
+            copied = last.number;
+            to.import_stream(stream.clone(), chunks).await?;
+        }
+    }
+    Ok(())
 }
 
 async fn copy_attachments(from: &dyn Store, to: &dyn Store, queue: &crate::value::Namespace) -> Result<()> {

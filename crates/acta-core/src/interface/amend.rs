@@ -119,6 +119,16 @@ pub enum Amendment {
         /// The wait's deadline.
         until: Option<Timestamp>,
     },
+    /// Sends the signal of an outbox row, unless its delivery was already accepted or closed.
+    #[doc(hidden)]
+    DeliverSignal {
+        /// The signal's name.
+        name: Name,
+        /// Its data.
+        payload: Json,
+        /// The delivery's key.
+        key: Label,
+    },
     /// Gives a running job the signals of one name that have arrived, and saves which they are. A repeat changes nothing.
     #[doc(hidden)]
     TakeSignals {
@@ -195,7 +205,7 @@ impl Amendment {
         match self {
             Self::Act(action) => action.applies_to(state),
             Self::Restart(_) => Action::Restart.applies_to(state),
-            Self::SignalOnce { .. } | Self::CancelUnclaimed => !state.is_final(),
+            Self::SignalOnce { .. } | Self::DeliverSignal { .. } | Self::CancelUnclaimed => !state.is_final(),
             Self::CollectSignal { .. }
             | Self::TakeSignals { .. }
             | Self::ReturnSignals { .. }

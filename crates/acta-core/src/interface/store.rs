@@ -9,6 +9,7 @@ use super::parts::{PartReceiver, PartSender};
 use super::scan::{Sieve, Sifted};
 #[allow(clippy::wildcard_imports, reason = "the calls use every type of this folder")]
 use super::*;
+use crate::model::stream::StoredChunk;
 use crate::model::{
     ChildCounts, Definition, Diagnosis, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, Period, QueueConfig, Trend,
 };
@@ -75,6 +76,10 @@ forwardable!(
         /// A `writer` is refused unless it passes [`Found::check_latest_claim`].
         async fn append_log(&self, id: JobId, text: String, writer: Option<(Namespace, Claimant)>) -> Result<()>;
 
+        /// Appends to the stream of a claimed job, unless the claim has written this batch already. Returns the root of
+        /// the job's family.
+        async fn append_stream(&self, append: Append) -> Result<JobId>;
+
         /// Waits until a job in the namespace may have become claimable.
         ///
         /// With `None`, returns the current change token immediately. With a token, returns once the current one differs.
@@ -83,6 +88,7 @@ forwardable!(
         async fn changed(&self, namespace: Namespace, seen: Option<u64>) -> Result<u64>;
 
         /// Like [`Store::changed`], for the state, attempts and progress of the jobs in these rows. Call it again each second.
+        /// Under [`stream::channel`](crate::model::stream::channel), it is for the streams of those jobs and their families.
         ///
         /// It misses some changes, so callers must also poll. It returns `None` at once if it would miss all.
         async fn followed(&self, namespace: Namespace, rows: Vec<u64>, seen: Option<u64>) -> Result<Option<u64>>;
@@ -137,6 +143,12 @@ forwardable!(
 
         /// A job's log from a byte offset on.
         async fn read_log(&self, id: JobId, offset: u64) -> Result<String>;
+
+        /// Chunks of a stream, in order and from one snapshot. The stream of a missing job has none.
+        async fn read_stream(&self, stream: StreamOf, query: ChunkQuery) -> Result<Vec<StoredChunk>>;
+
+        /// The last number of each stream, or 0.
+        async fn stream_ends(&self, streams: Vec<StreamOf>) -> Result<Vec<u64>>;
 
         /// For each query, a page of a job's dependencies, children or dependents. A missing job has `None`.
         async fn link_pages(&self, queries: Vec<LinkQuery>) -> Result<Vec<Option<LinkPage>>>;
@@ -290,6 +302,12 @@ forwardable!(
 
         /// The jobs of a queue that have a log.
         async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>>;
+
+        /// The streams of a queue's jobs, one for each job.
+        async fn streams(&self, namespace: Namespace) -> Result<Vec<StreamOf>>;
+
+        /// Stores chunks of one job in the target of a copy. Those that are there already stay.
+        async fn import_stream(&self, stream: StreamOf, chunks: Vec<StoredChunk>) -> Result<()>;
 
         /// The jobs of a queue that have files.
         async fn jobs_with_attachments(&self, namespace: Namespace) -> Result<Vec<JobId>>;

@@ -1,4 +1,5 @@
-//! The decision logic of the worker loop and the relay loop, which the `acta` crate runs.
+//! The decision logic of the worker loop, the relay loop and the writer of a stream, which the `acta` crate runs.
 
 pub mod relay;
+pub mod stream;
 pub mod worker;

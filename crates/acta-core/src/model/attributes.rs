@@ -82,8 +82,8 @@ pub struct Attributes {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) follower: Option<Box<Name>>,
-    /// See [`Identity::interruptions`]. Only this, `handled`, `withdrawn` and `typed` change later, unless the job is
-    /// replaced.
+    /// See [`Identity::interruptions`]. Only this, `handled`, `withdrawn`, `stream` and `typed` change later, unless
+    /// the job is replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) interruptions: Option<Box<Interruptions>>,
@@ -95,6 +95,10 @@ pub struct Attributes {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) withdrawn: bool,
+    /// See [`Identity::stream_root`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) stream: Option<Box<JobId>>,
 }
 
 /// What an enqueue does if the deduplication key is taken.
@@ -261,6 +265,7 @@ pub fn initial_attributes(job: &Identity) -> Attributes {
         scheduled_at: job.scheduled_at(),
         handled: None,
         withdrawn: false,
+        stream: None,
         typed: false,
         interruptions: None,
         parent: None,
@@ -280,5 +285,11 @@ impl Identity {
     /// The time that the job stands for, such as its schedule's tick. It stays the same over retries and restarts.
     pub fn scheduled_at(&self) -> Option<Timestamp> {
         self.attributes.scheduled_at.or_else(|| tick_in(self.dedup_key.as_ref()?))
+    }
+
+    /// If the job has a stream: the root of its [family](super::stream).
+    #[doc(hidden)]
+    pub fn stream_root(&self) -> Option<&JobId> {
+        self.attributes.stream.as_deref()
     }
 }

@@ -34,6 +34,7 @@ impl<R: Rows> Rules<'_, R> {
             Amendment::Act(action) => self.act(id, action, by),
             Amendment::Restart(restart) => self.restart_as(id, restart, by),
             Amendment::SignalOnce { name, payload, key } => self.signal_once(id, (name, payload), key, by),
+            Amendment::DeliverSignal { name, payload, key } => self.deliver_signal(id, (name, payload), key, by),
             Amendment::CollectSignal { claimant, name, until } => self.collect_signal(id, claimant, name, *until),
             Amendment::TakeSignals { claimant, take } => self.take_signals(id, claimant, take),
             Amendment::ReturnSignals { claimant, keys, after_ms } => self.return_signals(id, claimant, keys, *after_ms),

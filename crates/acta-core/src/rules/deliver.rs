@@ -1,13 +1,14 @@
-//! Outbox deliveries. Each adds at most one job, and none once it is closed.
+//! Outbox deliveries. Each adds at most one job or signal, and none once it is closed.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use super::enqueue::Lanes;
+use super::operate::refused;
 use super::{Rows, Rules};
-use crate::interface::{Delivered, Enqueued, RecordKind, RequestKey, check_deliveries};
+use crate::interface::{Action, Amendments, Delivered, Enqueued, Operated, RecordKind, RequestKey, check_deliveries};
 use crate::model::{Dedup, JobSpec, KeyRecord, QueueConfig, TOMBSTONE, is_request_key, request_retention};
-use crate::value::{JobId, Label, Result, State, Timestamp};
+use crate::value::{JobId, Json, Label, Name, Result, State, Timestamp};
 
 /// The placeholder job id of a closed delivery, recorded with the cancelled state.
 const CLOSED: &str = "closed";
@@ -86,6 +87,25 @@ impl<R: Rows> Rules<'_, R> {
         }
         self.save_lanes(&lanes)?;
         Ok(answers)
+    }
+
+    /// See [`Amendment::DeliverSignal`](crate::interface::Amendment::DeliverSignal).
+    pub(super) fn deliver_signal(
+        &mut self,
+        id: &JobId,
+        (name, payload): (&Name, &Json),
+        key: &Label,
+        by: &Amendments,
+    ) -> Result<Operated> {
+        let (_, job) = self.find(id)?;
+        match self.delivered(key)? {
+            Some(Delivered::Closed) => Err(refused(id, &job, "the delivery of this signal was closed")),
+            Some(_) => Ok(Operated { state: job.state, changed: false, cancel_requested: job.cancel_requested }),
+            None => {
+                let done = self.act(id, &Action::Signal { name: name.clone(), payload: payload.clone() }, by)?;
+                self.keep(key, &Delivered::Now { id: id.clone(), created: true, state: done.state }).map(|()| done)
+            }
+        }
     }
 
     /// Takes the jobs of a request and adds them under its timed keys. It leaves them, and returns `None`, if the request

@@ -45,6 +45,7 @@ mod sharing;
 mod signals;
 pub(crate) mod silence;
 mod spawn;
+mod stream;
 mod suspects;
 pub mod timeouts;
 pub mod turns;
@@ -53,6 +54,7 @@ pub mod waits;
 pub use fencing::Refusal;
 pub use rows::{Parking, Rows};
 pub(crate) use spawn::Lineage;
+pub use stream::StreamEnd;
 
 use std::sync::Arc;
 

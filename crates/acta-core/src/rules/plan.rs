@@ -56,6 +56,9 @@ pub struct Plan {
     /// let its lease expire instead of giving it back, so that it soon runs alone.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub often_interrupted: bool,
+    /// The job has a stream. Write an empty batch 1 to it before you save anything, which discards the void events.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_stream: bool,
 }
 
 impl Plan {
@@ -86,6 +89,7 @@ impl Plan {
             typed: job.identity.attributes.typed && may_await_deploy(job),
             was_interrupted: interruptions.count(EndReason::Interrupted) > 0,
             often_interrupted: interruptions.count(EndReason::Interrupted) >= OFTEN,
+            has_stream: job.identity.stream_root().is_some(),
         }
     }
 

@@ -80,6 +80,12 @@ pub trait Rows {
         let attributes = Attributes { withdrawn, ..Attributes::clone(&identity.attributes) };
         self.save_identity(row, &Identity { attributes: attributes.into(), ..identity })
     }
+    /// Sets the [`Identity::stream_root`] of the job in `row`.
+    fn save_stream_root(&mut self, row: u64, root: &JobId) -> Result<()> {
+        let identity = self.identity(row)?;
+        let attributes = Attributes { stream: Some(Box::new(root.clone())), ..Attributes::clone(&identity.attributes) };
+        self.save_identity(row, &Identity { attributes: attributes.into(), ..identity })
+    }
     /// Changes the key and the deduplication key of the job in `row`.
     fn save_keys(&mut self, row: u64, key: &Label, dedup_key: Option<&Label>) -> Result<()>;
     /// Deletes the job in `row` and all its data except its deduplication key.

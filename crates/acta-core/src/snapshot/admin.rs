@@ -71,11 +71,9 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let needs_other_queues =
             |amendment: &Amendment| amendment.is_restart() || !matches!(amendment, Amendment::Act(_));
         self.introduce(&mut loaded, amendments.any(needs_other_queues))?;
-        // Delete logs first, so that a crash leaves no log without a job.
         for (id, _) in amendments.jobs.iter().filter(|(_, amendment)| *amendment == Amendment::Erase) {
-            if Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()).erasable(id).is_ok() {
-                self.keeper.remove_log(id)?;
-                self.doubt_files(id)?;
+            if let Ok((_, _, job)) = Rules::new(&mut loaded, self.clock.now(), self.random.as_mut()).erasable(id) {
+                self.remove_belongings(&job)?;
             }
         }
         self.run(loaded, false, |rules| rules.amend(amendments, &|| true))
@@ -86,8 +84,7 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
         let config = self.config(namespace)?;
         self.swap_config(namespace, &config, &sharing::without_shared_limits(config.clone()))?;
         for job in self.load(namespace)?.contents().jobs.values() {
-            self.keeper.remove_log(&job.identity.id)?;
-            self.doubt_files(&job.identity.id)?;
+            self.remove_belongings(&job.identity)?;
         }
         self.keeper.remove(namespace)?;
         let mut common = self.keeper.common()?;

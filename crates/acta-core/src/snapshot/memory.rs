@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::memory_files::MemoryFiles;
-use super::{Access, FileKeeper, Shared, SnapshotBackend, SnapshotStore};
+use super::{Access, FamilyStream, FileKeeper, Shared, SnapshotBackend, SnapshotStore, StreamWrite};
 use crate::interface::{Changes, Common, Contents, Finding};
 use crate::model::{MeasuresByMinute, Queue, Vitals, log};
 use crate::value::{Clock, Error, JobId, Namespace, Random, Result};
@@ -26,6 +26,7 @@ pub struct Memory {
     spares: BTreeMap<Namespace, Contents>,
     common: Common,
     logs: BTreeMap<JobId, String>,
+    streams: BTreeMap<JobId, FamilyStream>,
     vitals: BTreeMap<Namespace, Vitals>,
     measures: BTreeMap<Namespace, MeasuresByMinute>,
     files: MemoryFiles,
@@ -115,6 +116,20 @@ impl SnapshotBackend for Memory {
     fn remove_log(&mut self, id: &JobId) -> Result<()> {
         self.logs.remove(id);
         Ok(())
+    }
+
+    fn stream(&mut self, root: &JobId) -> Result<&FamilyStream> {
+        Ok(self.streams.entry(root.clone()).or_default())
+    }
+
+    fn extend_stream(&mut self, root: &JobId, write: StreamWrite) -> Result<()> {
+        self.streams.entry(root.clone()).or_default().apply(write);
+        Ok(())
+    }
+
+    fn replace_stream(&mut self, root: &JobId, kept: StreamWrite) -> Result<()> {
+        self.streams.remove(root);
+        self.extend_stream(root, kept)
     }
 
     fn files(&mut self) -> &mut dyn FileKeeper {

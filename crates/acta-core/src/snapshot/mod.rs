@@ -7,6 +7,7 @@ mod memory_files;
 mod receipts;
 mod shared;
 mod stats;
+mod streams;
 mod transfer;
 mod void;
 mod workflows;
@@ -31,6 +32,7 @@ use crate::value::{Clock, Error, JobId, Json, Label, Namespace, Random, Result};
 pub use files::{Doubtful, FileKeeper};
 pub use memory::{Memory, MemoryStore};
 pub use shared::{Access, Shared};
+pub use streams::{FamilyStream, StreamWrite};
 
 /// A backend that loads and saves whole namespaces.
 pub trait SnapshotBackend {
@@ -86,6 +88,12 @@ pub trait SnapshotBackend {
     fn append_log(&mut self, id: &JobId, text: &str) -> Result<()>;
     /// Deletes a job's log, if it has one.
     fn remove_log(&mut self, id: &JobId) -> Result<()>;
+    /// The durable chunks of the family with this root.
+    fn stream(&mut self, root: &JobId) -> Result<&FamilyStream>;
+    /// Applies a write to them, completely or not at all.
+    fn extend_stream(&mut self, root: &JobId, write: StreamWrite) -> Result<()>;
+    /// Replaces them, and leaves no remains of the others.
+    fn replace_stream(&mut self, root: &JobId, kept: StreamWrite) -> Result<()>;
     /// The storage of attachments.
     fn files(&mut self) -> &mut dyn FileKeeper;
 }
@@ -299,14 +307,12 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
     pub fn prune(&mut self, namespace: &Namespace, limit: usize) -> Result<(usize, usize)> {
         let mut loaded = self.load_with_stats(namespace)?;
         loaded.common().openness.check(self.keeper.place())?;
-        // Delete logs first, so that a crash leaves no log without a job.
         let now = self.clock.now();
         let has_due = !loaded.prunable(now, 1)?.is_empty();
         self.introduce(&mut loaded, has_due)?;
         let ended = Rules::new(&mut loaded, now, self.random.as_mut()).past_retention(limit)?;
         for (_, _, job) in &ended {
-            self.keeper.remove_log(&job.id)?;
-            self.doubt_files(&job.id)?;
+            self.remove_belongings(job)?;
         }
         self.run(loaded, false, |rules| rules.at(now).delete(&ended, limit))
     }

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 
-use super::{SnapshotBackend, SnapshotStore};
+use super::{SnapshotBackend, SnapshotStore, StreamWrite};
 use crate::interface::parts::{PartReceiver, PartSender};
 use crate::interface::scan::{Sieve, Sifted};
 #[allow(clippy::wildcard_imports, reason = "the calls use every type of the interface")]
 use crate::interface::*;
+use crate::model::stream::StoredChunk;
 use crate::model::{
     ChildCounts, Definition, Diagnosis, Identity, JobSpec, KeyRecord, LaneView, LimitUsage, Period, QueueConfig, Trend,
 };
@@ -206,6 +207,26 @@ impl<S: Shared> Store for S {
 
     async fn logged_jobs(&self, namespace: Namespace) -> Result<Vec<JobId>> {
         read(self, move |store| store.logged_jobs(&namespace)).await
+    }
+
+    async fn append_stream(&self, append: Append) -> Result<JobId> {
+        self.run(Access::Change, move |store| store.append_stream(append)).await
+    }
+
+    async fn read_stream(&self, stream: StreamOf, query: ChunkQuery) -> Result<Vec<StoredChunk>> {
+        read(self, move |store| store.read_stream(&stream, query)).await
+    }
+
+    async fn stream_ends(&self, streams: Vec<StreamOf>) -> Result<Vec<u64>> {
+        read(self, move |store| streams.iter().map(|stream| store.stream_end(stream)).collect()).await
+    }
+
+    async fn streams(&self, namespace: Namespace) -> Result<Vec<StreamOf>> {
+        read(self, move |store| store.streams(&namespace)).await
+    }
+
+    async fn import_stream(&self, stream: StreamOf, chunks: Vec<StoredChunk>) -> Result<()> {
+        change(self, move |store| store.keeper.extend_stream(&stream.root, StreamWrite(chunks))).await
     }
 
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {

@@ -28,7 +28,7 @@ impl Default for Format {
 
 impl Format {
     /// The format of this release.
-    pub const CURRENT: u32 = 24;
+    pub const CURRENT: u32 = 25;
     /// This release's format, and the oldest format that can run alongside it. A migration stops admitting older ones.
     #[doc(hidden)]
     pub const RELEASE: Self = Self::of(Self::CURRENT, 19);
@@ -91,6 +91,19 @@ impl Format {
             place: place.to_string(),
             why: format!("it admits releases of format {}; run `orchestrator migrate` to upgrade it", self.oldest),
         })
+    }
+
+    /// Refuses a stream while release 0.5 may use the ledger, and would leave the stream behind when it deletes the job.
+    #[doc(hidden)]
+    pub fn check_streams(self) -> Result<()> {
+        const WITH_STREAMS: u32 = 25;
+        if self.oldest >= WITH_STREAMS {
+            return Ok(());
+        }
+        Err(Error::conflict(
+            "a job cannot emit events while the ledger admits an older release, which would not delete them with the job; \
+             run `orchestrator migrate --finalize`",
+        ))
     }
 
     /// Refuses an `operation` that would lose data written by a later release.

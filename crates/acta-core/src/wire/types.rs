@@ -8,7 +8,7 @@ use crate::interface::{
     Action, Amendment, Beat, ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Failure, FailurePage, Found, Heartbeats,
     Interruption, JobBatch, JobFilter, JobQuery, JobUpdate, LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery,
     OpenFailure, Operated, Outcome, Overview, Page, QueueFilter, Relation, Report, Restart, SettleAnswer, Settlement,
-    Spawn, Spawned, Take, Wave,
+    Spawn, Spawned, StreamBatch, Take, Wave,
 };
 use crate::model::{
     Activity, Attributes, Backoff, Blocker, Cause, CauseCode, ChildCounts, Dedup, Definition, Detail, Diagnosis, Entry,
@@ -24,7 +24,7 @@ use crate::value::{
 wire_by_serde! {
     Attachment, AttachmentId, Backoff, ChildCounts, Definition, Entry, FailureKind, FileName, Flow, Gate, HolderId,
     JobId, Label, Life, LifeParts, LinkStatus, Name, Namespace, QueueConfig, QueueSettings, Quota, Registered, Span, Spawned, State,
-    Suspension, Traceparent, WorkerInfo,
+    StreamBatch, Suspension, Traceparent, WorkerInfo,
 }
 
 wire_structs! {
@@ -102,7 +102,7 @@ wire_enums! {
         Erase, CheckErase, Withdraw, Reinstate, ForgetPartition, CollectSignal { claimant, name, until },
         ReleaseUnstarted { claimant }, HolderDied { holder }, EditWithKey { payload, fence, key }, FinishWithdrawal, Adopt,
         Revert { payload, key }, TakeSignals { claimant, take }, ReturnSignals { claimant, keys, after_ms },
-        Act(action),
+        DeliverSignal { name, payload, key }, Act(action),
     }
     CauseCode {
         Next, BehindOthers, BehindHead, QueuePaused, LanePaused, Paused, Deferred, WaitingForSignal, Expired, Held,
@@ -243,6 +243,7 @@ impl Wire for Attributes {
             follower: None,
             handled: None,
             withdrawn: false,
+            stream: None,
             interruptions: None,
             failure: None,
             import: None,

@@ -19,6 +19,7 @@ mod reports;
 mod robots;
 pub(crate) mod route;
 mod schedules;
+mod streams;
 mod testing;
 mod workflows;
 
@@ -38,13 +39,14 @@ const OPERATOR: Access = Access::Queue(Right::Operate);
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const JSONL: &str = "application/x-ndjson";
 
-fn sections() -> [(&'static str, Vec<Route>); 15] {
+fn sections() -> [(&'static str, Vec<Route>); 16] {
     [
         ("Adding items", adding::routes()),
         ("Imports", imports::routes()),
         ("Robots", robots::routes().into_iter().chain(heartbeats::routes()).chain(reports::routes()).collect()),
         ("Jobs", jobs::routes()),
         ("Job actions", actions::routes()),
+        ("Streams", streams::routes()),
         ("Workflows", workflows::routes()),
         ("Attachments", attachments::routes()),
         ("Failures and alerts", failures::routes()),

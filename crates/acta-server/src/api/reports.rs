@@ -84,7 +84,7 @@ struct StepReport {
     value: acta_core::Json,
 }
 
-const QUEUE: &str = "The job's queue, such as `transactions/invoices`, which saves the server a lookup.";
+pub(super) const QUEUE: &str = "The job's queue, such as `transactions/invoices`, which saves the server a lookup.";
 const PERIOD: &str = "When the step's function started and ended: two RFC 3339 times with a slash between them. A time \
                       outside the claim is moved into it.";
 

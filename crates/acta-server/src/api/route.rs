@@ -153,6 +153,12 @@ impl Route {
         self.success(&media_types.iter().map(|media_type| (*media_type, json!({}))).collect())
     }
 
+    /// Another form of the response that is documented already.
+    pub(super) fn also_produces(mut self, media_type: &str) -> Self {
+        self.operation["responses"]["200"]["content"][media_type] = json!({});
+        self
+    }
+
     fn success(mut self, content: &Value) -> Self {
         self.operation["responses"]["200"] = json!({ "description": "Success.", "content": content });
         self

@@ -44,6 +44,7 @@ pub(super) const SHARED: Assets = self::embed![
     "morph.js",
     "selection.js",
     "sign-in.js",
+    "stream.js",
     "theme.js",
     "times.js",
     "upload-lists.js",

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use acta_core::interface::{Common, Contents, Finding};
 use acta_core::model::unknown::Unknown;
 use acta_core::model::{MeasuresByMinute, Vitals};
-use acta_core::snapshot::SnapshotBackend;
+use acta_core::snapshot::{FamilyStream, SnapshotBackend, StreamWrite};
 use acta_core::{Clock, Error, Family, Format, JobId, Name, Namespace, Result, Timestamp};
 
 use super::backup;
@@ -18,6 +18,7 @@ use super::disk::{self, Stamp, WriteLock, unavailable};
 use super::document::{self, Kept, Read};
 use super::logs;
 use super::stats;
+use super::streams::{self, Streams};
 use super::text::ParseError;
 use crate::ownership::OpenedFile;
 use crate::turnstile::Turnstile;
@@ -55,6 +56,7 @@ pub struct Files {
     vitals: BTreeMap<Namespace, (Vec<u8>, stats::Stats)>,
     /// The folders of files that were read since another process replaced them.
     unsynced: BTreeSet<PathBuf>,
+    streams: Streams,
     pub(super) traffic: Traffic,
 }
 
@@ -92,6 +94,7 @@ impl Files {
             stamps: BTreeMap::new(),
             vitals: BTreeMap::new(),
             unsynced: BTreeSet::new(),
+            streams: Streams::default(),
             traffic: Traffic::default(),
         }
     }
@@ -371,6 +374,20 @@ impl SnapshotBackend for Files {
         disk::remove(&logs::path(&self.root, id))
     }
 
+    fn stream(&mut self, root: &JobId) -> Result<&FamilyStream> {
+        self.streams.read(&streams::path(&self.root, root))
+    }
+
+    fn extend_stream(&mut self, root: &JobId, write: StreamWrite) -> Result<()> {
+        self.streams.append(&streams::path(&self.root, root), write)
+    }
+
+    fn replace_stream(&mut self, root: &JobId, kept: StreamWrite) -> Result<()> {
+        let path = streams::path(&self.root, root);
+        self.streams.forget(&path);
+        if kept.0.is_empty() { disk::remove(&path) } else { self.write(&path, &streams::line(&kept)) }
+    }
+
     fn files(&mut self) -> &mut dyn acta_core::snapshot::FileKeeper {
         self
     }
@@ -394,7 +411,8 @@ impl SnapshotBackend for Files {
     fn backup(&mut self, path: &Path) -> Result<()> {
         let mut files = vec![self.root.join(COMMON)];
         files.extend(self.namespaces()?.iter().map(|namespace| self.path(namespace)));
-        files.extend(logs::all(&self.root)?);
+        files.extend(disk::list(&self.root.join(logs::FOLDER))?);
+        files.extend(disk::list(&self.root.join(streams::FOLDER))?);
         files.extend(super::attachments::all(&self.root)?);
         backup::copy(&self.root, &files, path)
     }

@@ -93,6 +93,15 @@ pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>> {
     }
 }
 
+/// The paths in a folder, which may be missing.
+pub(super) fn list(folder: &Path) -> Result<Vec<PathBuf>> {
+    if !folder.is_dir() {
+        return Ok(Vec::new());
+    }
+    let files = std::fs::read_dir(folder).and_then(|files| files.map(|file| Ok(file?.path())).collect());
+    files.map_err(|error| unavailable(folder, error))
+}
+
 /// Replaces a file durably. The caller must hold the lock.
 pub(super) fn replace(path: &Path, bytes: &[u8], _tick: &WriteLock) -> Result<()> {
     // Preserve a symbolic link by replacing its target.

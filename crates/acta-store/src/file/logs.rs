@@ -8,7 +8,7 @@ use acta_core::{JobId, Result};
 
 use super::disk::{self, unavailable};
 
-const FOLDER: &str = "logs";
+pub(super) const FOLDER: &str = "logs";
 
 pub(super) fn path(root: &Path, id: &JobId) -> PathBuf {
     root.join(FOLDER).join(format!("{id}.log"))
@@ -29,13 +29,4 @@ pub(super) fn append(root: &Path, id: &JobId, text: &str) -> Result<()> {
     };
     write().map_err(|error| unavailable(&path, error))?;
     disk::sync_folder(&folder)
-}
-
-pub(super) fn all(root: &Path) -> Result<Vec<PathBuf>> {
-    let folder = root.join(FOLDER);
-    if !folder.is_dir() {
-        return Ok(Vec::new());
-    }
-    let files = std::fs::read_dir(&folder).and_then(|files| files.map(|file| Ok(file?.path())).collect());
-    files.map_err(|error| unavailable(&folder, error))
 }

@@ -16,6 +16,7 @@ mod logs;
 mod metadata;
 mod reconcile;
 mod stats;
+mod streams;
 mod text;
 
 use std::path::{Path, PathBuf};

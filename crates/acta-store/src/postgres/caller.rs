@@ -95,6 +95,9 @@ pub(super) fn read((id, created, state, payload_differs): (&str, bool, &str, boo
     })
 }
 
+/// The statement that sends a signal. Its text parameters are the queue, the id, the name and the payload.
+pub(super) const SIGNAL: &str = statement!("signal");
+
 /// The statement that completes a job. [`Completion`] has its parameters.
 pub(super) const COMPLETE: &str = statement!("complete");
 

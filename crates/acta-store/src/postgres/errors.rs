@@ -157,6 +157,7 @@ fn refused(place: String, family: Option<Family>, refusal: &Refused, message: &s
         "format" => return Error::not_admitted(place, refusal.given.parse().unwrap_or(u32::MAX)),
         "cancelled" => Error::coded_conflict(crate::CANCELLED, message),
         "reused" => Error::conflict(message),
+        "refused" if refusal.what == "job" => Error::conflict(message),
         "link" => {
             let what = LINK_FIELDS.into_iter().find(|field| *field == refusal.what);
             Error::invalid(what.unwrap_or("job"), &refusal.given, &refusal.existing)

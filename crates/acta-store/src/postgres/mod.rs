@@ -43,6 +43,7 @@ mod session;
 mod settle;
 mod stats;
 mod store;
+mod streams;
 mod transaction;
 mod transfer;
 

@@ -4,11 +4,13 @@ use std::path::PathBuf;
 
 use acta_core::interface::parts::{PartReceiver, PartSender};
 use acta_core::interface::{
-    Amendments, Beat, Claim, ClaimOptions, ClaimOutcome, Claimant, Common, Contact, Delivered, Enqueued, FailurePage,
-    FileWrite, Finding, Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, JobUpdate, LaneFilter, Life, LifeParts,
-    Link, LinkPage, LinkQuery, Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report,
-    Reported, RequestKey, SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, Swap, TransactionStatus, Wave,
+    Amendments, Append, Beat, ChunkQuery, Claim, ClaimOptions, ClaimOutcome, Claimant, Common, Contact, Delivered,
+    Enqueued, FailurePage, FileWrite, Finding, Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, JobUpdate,
+    LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery, Mark, Operated, Outlook, Overview, Page, QueueFilter,
+    Record, RecordQuery, Report, Reported, RequestKey, SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery,
+    StreamOf, Swap, TransactionStatus, Wave,
 };
+use acta_core::model::stream::{self, StoredChunk};
 use acta_core::model::{ChildCounts, Diagnosis, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Trend};
 use acta_core::{
     Attachment, AttachmentId, Definition, Error, Format, Identity, JobId, Json, Label, Namespace, QueueConfig, Result,
@@ -17,8 +19,8 @@ use acta_core::{
 use async_trait::async_trait;
 
 use super::{
-    PostgresStore, admin, attachments, claim, codec, connection, deliver, life, limits, links, list, logs, transaction,
-    transfer,
+    PostgresStore, admin, attachments, claim, codec, connection, deliver, life, limits, links, list, logs, streams,
+    transaction, transfer,
 };
 
 #[expect(clippy::redundant_closure_for_method_calls, reason = "a bare method is not general enough in its lifetimes")]
@@ -182,6 +184,28 @@ impl Store for PostgresStore {
         let queue = namespace.clone();
         let stored = self.read(move |session| logs::jobs(session, &queue)).await?;
         self.log_files.add_jobs(self, &namespace, stored).await
+    }
+
+    async fn append_stream(&self, append: Append) -> Result<JobId> {
+        let root = streams::append(&self.db, &append).await?;
+        self.notifier.tell_followers(&stream::channel(), [&append.id, &root].into_iter());
+        Ok(root)
+    }
+
+    async fn read_stream(&self, stream: StreamOf, query: ChunkQuery) -> Result<Vec<StoredChunk>> {
+        streams::read(&self.db, &stream, query).await
+    }
+
+    async fn stream_ends(&self, streams: Vec<StreamOf>) -> Result<Vec<u64>> {
+        streams::ends(&self.db, &streams).await
+    }
+
+    async fn streams(&self, namespace: Namespace) -> Result<Vec<StreamOf>> {
+        streams::of_queue(&self.db, &namespace).await
+    }
+
+    async fn import_stream(&self, stream: StreamOf, chunks: Vec<StoredChunk>) -> Result<()> {
+        self.db.write_as(Call::Other, move |session| streams::import(session, &stream, &chunks)).await
     }
 
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {

@@ -15,8 +15,9 @@ const MIN_REST: Duration = Duration::from_millis(2);
 const REST_FACTOR: u32 = 5;
 
 pub(super) struct Lookout {
-    /// The last `data_version` seen.
+    /// The last `data_version` that was seen for workers, and the last for followers.
     version: i64,
+    followed_version: Option<i64>,
     /// When the next job of each queue was due at the last look, by the queue's number.
     due: HashMap<i64, i64>,
     not_before: Instant,
@@ -24,7 +25,12 @@ pub(super) struct Lookout {
 
 impl Lookout {
     pub(super) fn new(db: &Db) -> Result<Self> {
-        Ok(Self { version: db.data_version()?, due: HashMap::new(), not_before: Instant::now() })
+        Ok(Self {
+            version: db.data_version()?,
+            followed_version: None,
+            due: HashMap::new(),
+            not_before: Instant::now(),
+        })
     }
 
     /// The time until the next poll. During the pause after a check, that is the end of the pause, so that a ring in
@@ -44,6 +50,12 @@ impl Lookout {
             self.look(db, changes).unwrap_or_else(|_| changes.note_all());
             self.not_before = start + MIN_REST.max(start.elapsed() * REST_FACTOR);
         }
+    }
+
+    /// Whether anything was committed since the last call. An error counts, so that the followers' own reads report it.
+    pub(super) fn has_commits(&mut self, db: &Db) -> bool {
+        let version = db.data_version().ok();
+        std::mem::replace(&mut self.followed_version, version) != version
     }
 
     fn look(&mut self, db: &Db, changes: &Changes) -> Result<()> {

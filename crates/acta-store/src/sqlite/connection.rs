@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::path::Path;
 
-use acta_core::model::MAX_BYTES_PER_CALL;
 use acta_core::{Error, JobId, JobState, Result};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, Params, Row};
@@ -219,12 +218,12 @@ impl Db {
         statement: Statement,
         params: impl Params,
         read: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
-        bytes_of: impl Fn(&T) -> usize,
+        (budget, bytes_of): (usize, impl Fn(&T) -> usize),
     ) -> Result<Vec<T>> {
         let run = || {
             let mut prepared = self.raw.prepare_cached(statement.sql)?;
             let (mut rows, mut found, mut bytes) = (prepared.query_map(params, read)?, Vec::new(), 0);
-            while bytes < MAX_BYTES_PER_CALL
+            while bytes < budget
                 && let Some(row) = rows.next().transpose()?
             {
                 bytes += bytes_of(&row);

@@ -27,6 +27,7 @@ mod session;
 mod state_cache;
 mod stats;
 mod store;
+mod streams;
 mod threads;
 mod transfer;
 mod wal;
@@ -80,6 +81,8 @@ pub struct SqliteStore {
     reader: ConnectionThread,
     writer: ConnectionThread,
     changes: Arc<Changes>,
+    /// Changes with every commit of any process.
+    commits: Arc<Changes>,
     pub(crate) log_files: LogFiles,
 }
 
@@ -107,10 +110,18 @@ impl SqliteStore {
         // Reads use no random numbers. A separate generator avoids the writer's mutex.
         let beside =
             Environment { clock: Arc::clone(&environment.clock), random: Mutex::new(Box::new(Seeded::new(0))) };
-        let changes = Arc::new(Changes::default());
+        let (changes, commits) = <(Arc<Changes>, Arc<Changes>)>::default();
         let writer = ConnectionThread::writer(path, db, turn, Arc::clone(&environment), Arc::clone(&changes))?;
-        let reader = ConnectionThread::reader(path, Arc::new(beside), Arc::clone(&changes))?;
-        Ok(Self { path: path.to_owned(), environment, reader, writer, changes, log_files: LogFiles::default() })
+        let reader = ConnectionThread::reader(path, Arc::new(beside), Arc::clone(&changes), Arc::clone(&commits))?;
+        Ok(Self {
+            path: path.to_owned(),
+            environment,
+            reader,
+            writer,
+            changes,
+            commits,
+            log_files: LogFiles::default(),
+        })
     }
 
     /// The pending migrations of the ledger at `path`: all of them if the file does not exist.

@@ -42,6 +42,7 @@ fn sized_statements() -> Vec<String> {
 /// Statements that may read everything, because the table is small or they need all of it.
 const MAY_SCAN: &[&str] = &[
     "logged_jobs",
+    "streams",
     "jobs_with_files",
     "notify_held_waiters",  // a partial index, when a queue stops holding lanes
     "cancelled_dependents", // a partial index of only those jobs

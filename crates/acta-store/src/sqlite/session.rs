@@ -302,9 +302,12 @@ impl<'a> Session<'a> {
 
     /// Fails if the ledger no longer admits this release.
     pub(super) fn check_admitted(&mut self) -> Result<()> {
+        self.format()?.check_admitted(self.db.place())
+    }
+
+    pub(super) fn format(&mut self) -> Result<acta_core::Format> {
         let format = self.memory.format.map_or_else(|| super::migrate::format(self.db), Ok)?;
-        self.memory.format = Some(format);
-        format.check_admitted(self.db.place())
+        Ok(*self.memory.format.insert(format))
     }
 
     /// Fails if the ledger is read-only.

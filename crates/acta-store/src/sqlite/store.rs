@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use acta_core::interface::parts::{PartReceiver, PartSender};
 use acta_core::interface::{
-    Amendments, Beat, Claim, ClaimOptions, Claimant, Common, Contact, Delivered, Enqueued, FailurePage, FileWrite,
-    Finding, Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life, LifeParts, Link, LinkPage,
-    LinkQuery, Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery, Report, Reported, RequestKey,
-    SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, TransactionStatus, Wave, derived,
+    Amendments, Append, Beat, ChunkQuery, Claim, ClaimOptions, Claimant, Common, Contact, Delivered, Enqueued,
+    FailurePage, FileWrite, Finding, Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life,
+    LifeParts, Link, LinkPage, LinkQuery, Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery,
+    Report, Reported, RequestKey, SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, StreamOf, TransactionStatus,
+    Wave, derived,
 };
+use acta_core::model::stream::StoredChunk;
 use acta_core::model::{ChildCounts, Diagnosis, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Trend};
 use acta_core::{
     Attachment, AttachmentId, Definition, Error, Format, Identity, JobId, Json, Label, Namespace, QueueConfig, Result,
@@ -21,7 +23,7 @@ use super::connection::statement;
 use super::writes::existing;
 use super::{
     SqliteStore, admin, attachments, claim, life, links, list, logs, maintenance, migrate, on_own_thread, records,
-    stats, transfer, wipe,
+    stats, streams, transfer, wipe,
 };
 use crate::filesystem;
 
@@ -192,6 +194,26 @@ impl Store for SqliteStore {
         self.log_files.add_jobs(self, &namespace, stored).await
     }
 
+    async fn append_stream(&self, append: Append) -> Result<JobId> {
+        self.writer.run(move |session| streams::append(session, append)).await
+    }
+
+    async fn read_stream(&self, stream: StreamOf, query: ChunkQuery) -> Result<Vec<StoredChunk>> {
+        self.reader.run(move |session| streams::read(session.db, &stream, query)).await
+    }
+
+    async fn stream_ends(&self, streams: Vec<StreamOf>) -> Result<Vec<u64>> {
+        self.reader.run(move |session| streams.iter().map(|stream| streams::end(session.db, stream)).collect()).await
+    }
+
+    async fn streams(&self, namespace: Namespace) -> Result<Vec<StreamOf>> {
+        self.reader.run(move |session| streams::of_queue(session.db, &namespace)).await
+    }
+
+    async fn import_stream(&self, stream: StreamOf, chunks: Vec<StoredChunk>) -> Result<()> {
+        self.writer.run(move |session| streams::insert(session.db, &stream, &chunks)).await
+    }
+
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {
         let now = self.environment.clock.now();
         self.reader.run(move |session| records::list(session.db, &kind, key.as_deref(), now)).await
@@ -336,8 +358,13 @@ impl Store for SqliteStore {
         derived::each(ids, |id| self.reader.run(move |session| life::life(session, &id, parts))).await
     }
 
-    async fn followed(&self, _: Namespace, _: Vec<u64>, _: Option<u64>) -> Result<Option<u64>> {
-        Ok(None)
+    /// It tells of every commit.
+    async fn followed(&self, namespace: Namespace, _: Vec<u64>, seen: Option<u64>) -> Result<Option<u64>> {
+        let watch = self.commits.watch(&namespace);
+        if seen.is_some() {
+            self.reader.watch_commits();
+        }
+        Ok(Some(watch.after(seen).await))
     }
 
     async fn transactions(&self, _: Vec<i64>) -> Result<Vec<TransactionStatus>> {

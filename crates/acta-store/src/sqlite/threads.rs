@@ -137,9 +137,14 @@ impl ConnectionThread {
     }
 
     /// The thread that reads; it sees what was committed before each operation.
-    pub(super) fn reader(path: &Path, environment: Arc<Environment>, changes: Arc<Changes>) -> Result<Self> {
+    pub(super) fn reader(
+        path: &Path,
+        environment: Arc<Environment>,
+        changes: Arc<Changes>,
+        commits: Arc<Changes>,
+    ) -> Result<Self> {
         let db = Db::open(path, Synchronous::Full, false)?;
-        let reader = Reader { lookout: Lookout::new(&db)?, db, environment, changes };
+        let reader = Reader { lookout: Lookout::new(&db)?, db, environment, changes, commits };
         Self::spawn(path, "acta-reader", move |receiver| reader.work(&receiver))
     }
 
@@ -317,6 +322,7 @@ struct Reader {
     db: Db,
     environment: Arc<Environment>,
     changes: Arc<Changes>,
+    commits: Arc<Changes>,
     lookout: Lookout,
 }
 
@@ -324,8 +330,8 @@ impl Reader {
     fn work(mut self, receiver: &Receiver<Box<dyn Work>>) {
         let mut memory = Memory::default();
         loop {
-            let is_awaited = self.changes.is_awaited();
-            let next = if is_awaited {
+            let (is_awaited, is_followed) = (self.changes.is_awaited(), self.commits.is_awaited());
+            let next = if is_awaited || is_followed {
                 receiver.recv_timeout(self.lookout.next_poll_in())
             } else {
                 receiver.recv().map_err(|_| RecvTimeoutError::Disconnected)
@@ -337,6 +343,9 @@ impl Reader {
             }
             if is_awaited {
                 self.lookout.poll(&self.db, &self.changes);
+            }
+            if is_followed && self.lookout.has_commits(&self.db) {
+                self.commits.note_all();
             }
         }
     }

@@ -29,6 +29,7 @@ mod sql;
 mod sql_docs;
 mod sql_names;
 mod sql_settle;
+mod sql_signals;
 mod sql_steps;
 mod sql_style;
 mod sqlite;

@@ -113,7 +113,7 @@ fn migration_preserves_a_sqlite_ledger() {
         ALTER TABLE acta_lanes DROP COLUMN held_by; DROP TABLE acta_links; DROP TABLE acta_notices;
         DROP TABLE acta_attachments; DROP TABLE acta_attachment_chunks;
         ALTER TABLE acta_events DROP COLUMN claimed_at; ALTER TABLE acta_events DROP COLUMN was_due_at;
-        DROP TABLE acta_open_steps; DROP TABLE acta_steps;
+        DROP TABLE acta_open_steps; DROP TABLE acta_steps; DROP TABLE acta_streams;
         CREATE TABLE acta_steps (step INTEGER PRIMARY KEY, job INTEGER NOT NULL, name TEXT NOT NULL, value TEXT NOT NULL,
                                  UNIQUE (job, name)) STRICT;
         DELETE FROM acta_migrations WHERE version > 1;

@@ -43,6 +43,7 @@ pub(super) struct OpenName<'c> {
     /// The open calls that it has overtaken.
     late: Option<LateStart>,
     _busy: Busy<'c>,
+    _open: std::sync::Arc<()>,
 }
 
 impl Drop for OpenName<'_> {
@@ -67,8 +68,9 @@ impl Context {
         let (busy, start) = (self.operation(), Start::now());
         let late = self.overtaken_by(start);
         self.check_not_halted()?;
-        drop(self.saved().await.map_err(|error| self.halt(error.into()))?);
         let place = (within().pop(), first.to_string());
+        let open = self.note_call(|| format!("step:{}:{first}", self.run().calls.count(&place) + 1));
+        drop(self.saved().await.map_err(|error| self.halt(error.into()))?);
         let may_swap = branch.is_some_and(|branch| self.may_swap(&place, branch));
         if may_swap || !self.run().calls.open.insert(place.clone()) {
             let name = first.name;
@@ -78,7 +80,7 @@ impl Context {
             );
             return Err(self.halt(JobError::for_good("step-name-clash", message)));
         }
-        Ok(OpenName { context: self, place, start, branch, late, _busy: busy })
+        Ok(OpenName { context: self, place, start, branch, late, _busy: busy, _open: open })
     }
 }
 
@@ -186,7 +188,8 @@ impl StepCall<'_> {
                 run.silent_until = None;
             }
             run.dropped_step = None;
-            let working = Working { within: self.name.place.0.clone(), start: self.name.start, since: Instant::now() };
+            let (within, locks_ledger) = (self.name.place.0.clone(), self.options.locks_ledger);
+            let working = Working { within, start: self.name.start, since: Instant::now(), locks_ledger };
             run.working.insert(self.saved.id.clone(), working);
         }
         self.working_since = Some(Instant::now());
@@ -220,6 +223,7 @@ impl StepCall<'_> {
         work: impl Future<Output = Result<T, JobError>>,
     ) -> Result<(T, Period), JobError> {
         let (context, timeout) = (self.name.context, self.options.timeout);
+        context.begin_events(&self.within, self.id()).await?;
         let (started_at, start) = (context.now(), Instant::now());
         let timed_out = |timeout| {
             let message = format!("the step {:?} did not finish within {}", self.title(), Span::of(timeout));
@@ -237,6 +241,7 @@ impl StepCall<'_> {
         };
         let within = [&self.within[..], &[self.id().into()]].concat();
         let result = WITHIN.scope(within, spans::in_step(CallId::parse(self.id()).name, in_time)).await?;
+        context.end_events(self.id());
         Ok((result, (started_at, context.now())))
     }
 

@@ -36,6 +36,11 @@ impl Calls {
         calls
     }
 
+    /// How many calls this run has made at a place.
+    pub(super) fn count(&self, place: &Place) -> usize {
+        self.counts.get(place).copied().unwrap_or(0)
+    }
+
     /// Counts a call.
     pub(super) fn next(&mut self, place: &Place) -> SavedCall {
         let count = *self.counts.entry(place.clone()).and_modify(|count| *count += 1).or_insert(1);

@@ -113,6 +113,7 @@ impl Context {
     async fn spawn_anew(&self, id: &str, mut jobs: JobSet, detached: bool) -> acta_core::Result<Spawned> {
         let (queue, step) = (self.queue(), id.strip_prefix(SPAWN_PREFIX).unwrap_or(id));
         let batch = jobs.take_batch()?;
+        self.write_events_first().await?;
         self.with_retries(|| jobs.define(&queue.ledger)).await?;
         let batch = batch.unwrap_or_else(|| JobBatch::new(queue.namespace.clone(), Vec::new()));
         let mut spawn =

@@ -11,7 +11,9 @@ use crate::error::transaction_fault;
 impl Context {
     /// Saves what the next run needs, and replaces an outcome that must not stand.
     pub(crate) async fn end_journal(&self, outcome: &mut Outcome) {
-        if !self.inner.kept.initialized() && self.check_not_halted().is_ok() {
+        if self.inner.emitter.get().is_some() {
+            Box::pin(self.end_stream(outcome)).await;
+        } else if !self.inner.kept.initialized() && self.check_not_halted().is_ok() {
             return;
         }
         let ended = Box::pin(self.prepare_end(outcome)).await.and_then(|()| self.check_not_halted());

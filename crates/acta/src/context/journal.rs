@@ -66,6 +66,7 @@ impl Context {
 
     /// Saves a step. If that shows that the job is being cancelled, the run [is halted](Context::halt).
     pub(super) async fn save(&self, name: &str, value: Json, ran: Option<Period>) -> Result<(), Error> {
+        self.write_events_first().await?;
         let reported = self.report(JobUpdate::Step { name: name.into(), value: value.clone() }, ran).await?;
         if reported.cancel_requested {
             self.halt_for_cancel();

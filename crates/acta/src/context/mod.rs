@@ -14,6 +14,7 @@ mod signals;
 mod spans;
 mod steps;
 pub(crate) mod stop_signal;
+mod stream;
 #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
 mod transactions;
 mod unnamed;
@@ -22,12 +23,13 @@ mod waits;
 
 pub use children::Children;
 pub use steps::Step;
+pub use stream::Stream;
 pub use waits::Wait;
 
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -45,6 +47,7 @@ use crate::context::stop_signal::StopSignal;
 use crate::encryption::{Encryption, undecrypted};
 use crate::error::JobError;
 use crate::freezes::LostTime;
+use crate::ops::streams::emitter::Emitter;
 
 /// Gives a handler access to its job, cancellation, durable steps and waits. Cheap to clone.
 ///
@@ -81,6 +84,12 @@ struct Inner {
     lost_time: OnceLock<LostTime>,
     /// The task of the handler.
     task: Option<tokio::task::Id>,
+    /// Set once the job has a stream.
+    emitter: OnceLock<Emitter>,
+    /// Whether the handler has emitted since it last asked for a flush.
+    has_new_events: AtomicBool,
+    /// Each open step, spawn and wait has a clone.
+    open_calls: Arc<()>,
 }
 
 /// A queue's store, namespace and clock.
@@ -123,6 +132,9 @@ impl Context {
                 origin: OnceLock::new(),
                 lost_time: OnceLock::new(),
                 task: tokio::task::try_id(),
+                emitter: OnceLock::new(),
+                has_new_events: AtomicBool::new(false),
+                open_calls: Arc::new(()),
             }),
         }
     }

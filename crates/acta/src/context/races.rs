@@ -20,6 +20,8 @@ pub(super) struct Working {
     pub(super) within: Option<String>,
     pub(super) start: Start,
     pub(super) since: Instant,
+    /// Whether its transaction has SQLite's write lock.
+    pub(super) locks_ledger: bool,
 }
 
 impl Context {

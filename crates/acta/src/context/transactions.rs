@@ -256,6 +256,7 @@ impl<C: StepConnection> Transaction<'_, C> {
         let (result, ran) = call.run(work.start(self.connection)).await?;
         context.check_not_halted()?;
         if context.queue().store.is_parallel() {
+            context.write_events_first().await.map_err(|error| context.halt(error.into()))?;
             context.flush_looks().await.map_err(|error| context.halt(error.into()))?;
         } else {
             call.forget_inside();

@@ -225,7 +225,7 @@ impl Wait<'_> {
         context.check_not_halted()?;
         let question = question(call);
         let key = question.key().unwrap_or_default();
-        let note = StepName::Dropped(&key).to_string();
+        let (note, _call) = (StepName::Dropped(&key).to_string(), context.note_call(|| key.clone()));
         let mut unfinished = Unfinished {
             context,
             key: Some(key),

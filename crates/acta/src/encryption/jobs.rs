@@ -6,7 +6,7 @@ use acta_core::interface::{Action, Amendment, Failure, Interruption, JobUpdate, 
 use acta_core::model::steps::StepName;
 use acta_core::model::{EndReason, FailureKind, JobSpec};
 use acta_core::value::envelope::{Envelope, MEMBER, is_encrypted};
-use acta_core::{Error, Job, JobId, Json, Result, Span};
+use acta_core::{Error, Job, JobId, Json, Name, Result, Span};
 use acta_store::health::Recurring;
 use indexmap::IndexMap;
 use serde_json::value::RawValue;
@@ -43,6 +43,20 @@ impl Encryption {
         } else {
             Ok(())
         }
+    }
+
+    /// Each event has its own scope, or equal tokens would have equal ciphertext.
+    pub(crate) fn encrypt_event(&self, id: &JobId, (fence, number): (u64, u64), value: &mut Json) -> Result<()> {
+        if self.has_keys() { self.encrypt(&format!("{id} event {fence} {number}"), value) } else { Ok(()) }
+    }
+
+    /// The checked name and the stored payload of a signal that a transaction sends.
+    #[allow(dead_code, reason = "only the features for drivers use it")]
+    pub(crate) fn signal(&self, id: &JobId, name: &str, payload: &impl serde::Serialize) -> Result<(Name, Json)> {
+        let text = serde_json::to_string(payload).map_err(|error| crate::ledger::unwritable("payload", &error))?;
+        let mut payload = Json::new(text)?;
+        self.encrypt(id.as_str(), &mut payload)?;
+        Ok((Name::new("signal", name)?, payload))
     }
 
     pub(crate) fn encrypt_action(&self, id: &JobId, mut action: JobAction) -> Result<JobAction> {

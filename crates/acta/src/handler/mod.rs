@@ -93,6 +93,9 @@ impl Handler {
         let run = self.run.clone();
         Box::pin(async move {
             let contexts: Vec<_> = jobs.into_iter().map(|(job, stop)| Context::new(queue.clone(), job, stop)).collect();
+            for context in contexts.iter().filter(|context| context.job().identity.stream_root().is_some()) {
+                Box::pin(context.reopen_stream()).await;
+            }
             let stack = &queue.ledger.stack;
             let mut outcomes = match run {
                 Run::One(run) => {

@@ -238,7 +238,9 @@ fn verb(method: &'static str) -> &'static str {
         "existing" => "queues",
         "record_page" => "records",
         "close_deliveries" => "deliver",
-        "common" => "export",
+        "common" | "streams" => "export",
+        "import_stream" => "import",
+        "stream_ends" => "read_stream",
         method => method,
     }
 }
@@ -249,7 +251,10 @@ fn queue_in(argument: &dyn Any) -> Option<&Namespace> {
         ($($request:ty),+) => { None$(.or_else(|| argument.downcast_ref().map(|request: &$request| &request.namespace)))+ };
     }
     let optional = argument.downcast_ref().and_then(Option::as_ref);
-    argument.downcast_ref().or(optional).or_else(|| of_requests!(Heartbeats, Report, Amendments, Hold, LaneFilter))
+    argument
+        .downcast_ref()
+        .or(optional)
+        .or_else(|| of_requests!(Append, Heartbeats, Report, Amendments, Hold, LaneFilter))
 }
 
 /// Generates the body of each method. Methods that add, claim or settle jobs also count those jobs.

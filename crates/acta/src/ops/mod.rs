@@ -4,6 +4,7 @@
 //! | Subject | Start from |
 //! | --- | --- |
 //! | Jobs | [`Ledger::jobs`] |
+//! | A job's events | [`Jobs::stream`] |
 //! | Workflows | [`Jobs::graph`], [`Jobs::children`], [`Jobs::retry`], [`Claims::spawn`] |
 //! | Files | [`Queue::upload`], [`Claims::attach`], [`Jobs::attachments`] |
 //! | What needs attention | [`Ledger::alerts`], [`Ledger::failures`], [`Ledger::trends`] |
@@ -24,6 +25,7 @@ pub(crate) mod jobs;
 pub(crate) mod queue;
 pub(crate) mod remote;
 mod storage;
+pub(crate) mod streams;
 pub(crate) mod workflows;
 
 pub use acta_core::interface::{Action, Amendment, JobQuery, LinkQuery, Relation, Restart, Signal, Spawn, Spawned};
@@ -57,6 +59,8 @@ pub use queue::limits::{LimitRequest, LimitView, Limits};
 pub use queue::settings::ConfigChange;
 pub use queue::summary::{QueueActivity, QueueList, QueueSummary, Rates, SummaryOptions};
 pub use storage::Storage;
+pub use streams::events::StreamEvent;
+pub use streams::feed::JobStream;
 pub use workflows::graph::{Graph, GraphEdge, GraphNode};
 pub use workflows::patches::PatchCounts;
 pub use workflows::related::{JobResult, JobResults};

@@ -4,17 +4,18 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::time::Duration;
 
-use acta_core::interface::Delivered;
+use acta_core::interface::{Amendment, Amendments, Delivered};
 use acta_core::loops::relay::{
     Cut, Deliverable, Delivery, DiscardAudit, Polled, Reason, RejectionAction, Row, Source, after_refusal, cut,
     take_followers,
 };
-use acta_core::{Error, Random, Result, Seeded, Span, Store};
+use acta_core::{Error, Random, Result, Seeded, Span};
 use acta_store::failpoint::failpoint;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use super::closing::{Closed, Closing};
+use crate::Ledger;
 
 /// How long a row waits before it looks again for an earlier row with its key.
 const KEY_DELAY: Span = Span::of(Duration::from_secs(2));
@@ -23,7 +24,7 @@ const KEY_DELAY: Span = Span::of(Duration::from_secs(2));
 #[derive(Clone, Copy)]
 pub(super) struct Round<'l> {
     pub(super) source: &'l dyn Source,
-    pub(super) ledger: &'l dyn Store,
+    pub(super) ledger: &'l Ledger,
     /// The outbox id.
     pub(super) id: &'l str,
     /// The deadline for ledger calls.
@@ -116,10 +117,9 @@ impl Round<'_> {
 
     async fn deliver_all(self, mut batch: Deliverable, mut random: Seeded, outcome: &mut RoundResult) -> Result<()> {
         self.keep_order_of_keys(&mut batch, outcome).await?;
-        while let Some((_, Delivery { namespace, .. })) = batch.first() {
-            let arrivals = batch.iter().map(|(_, delivery)| (delivery.key.clone(), delivery.job.clone())).collect();
-            match self.with_deadline(self.ledger.add_once(namespace.clone(), arrivals)).await {
-                Ok(results) => return self.settle(batch, results, outcome).await,
+        while !batch.is_empty() {
+            match self.with_deadline(self.deliver_first(&batch)).await {
+                Ok(results) => self.settle(batch.drain(..results.len()).collect(), results, outcome).await?,
                 Err(Error::At { index, source }) if source.is_job_specific() => {
                     let Some(cut) = cut(&mut batch, index) else { return Err(*source) };
                     self.refused(cut, &source, &mut random, outcome).await?;
@@ -134,6 +134,23 @@ impl Round<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Delivers the first row if it is a signal, and else the jobs up to the next signal.
+    async fn deliver_first(self, batch: &Deliverable) -> Result<Vec<Delivered>> {
+        let (store, Delivery { namespace, key, job, signal }) = (self.ledger.store(), &batch[0].1);
+        let Some((target, name)) = signal else {
+            let jobs = batch.iter().map(|(_, delivery)| delivery).take_while(|delivery| delivery.signal.is_none());
+            return store.add_once(namespace.clone(), jobs.map(|it| (it.key.clone(), it.job.clone())).collect()).await;
+        };
+        let sent = async {
+            let id = self.ledger.jobs().id_in(namespace, target.as_str()).await?;
+            let signal =
+                Amendment::DeliverSignal { name: name.clone(), payload: job.payload.clone(), key: key.clone() };
+            let sent = store.amend(Amendments::new(namespace.clone(), vec![(id.clone(), signal)])).await?.remove(0)?;
+            Ok(vec![Delivered::Now { id, created: sent.changed, state: sent.state }])
+        };
+        sent.await.map_err(|error: Error| if error.is_job_specific() { error.at(0) } else { error })
     }
 
     /// Postpones the rows that would replace a job while an earlier row with their key still waits.
@@ -223,7 +240,7 @@ impl Round<'_> {
         let mut done = Ok(());
         for closing in closings {
             let queue = closing.namespace.clone();
-            match self.with_deadline(closing.close(self.ledger)).await {
+            match self.with_deadline(closing.close(&**self.ledger.store())).await {
                 Ok(Closed { closed, arrived }) => {
                     outcome.to_remove.extend(arrived.into_iter().map(|(row, _)| row));
                     for (row, reason) in closed {

@@ -158,8 +158,7 @@ impl SourceRelay {
     }
 
     async fn deliver(&mut self, rows: Polled, id: &str) -> RoundResult {
-        let round =
-            Round { source: &*self.source, ledger: &**self.ledger.store(), id, until: Instant::now() + PATIENCE };
+        let round = Round { source: &*self.source, ledger: &self.ledger, id, until: Instant::now() + PATIENCE };
         round.run(rows, &mut self.random).await
     }
 

@@ -1,8 +1,9 @@
 //! Stages typed jobs inside an application's transaction.
 
-use acta_core::Result;
 use acta_core::loops::relay::Staged;
+use acta_core::{JobId, Result};
 use acta_store::outbox::TableName;
+use serde::Serialize;
 
 use crate::enqueue::job::{Job, namespace_of};
 use crate::enqueue::prepare::new_jobs;
@@ -67,6 +68,42 @@ impl Outbox {
     #[cfg(feature = "rusqlite")]
     pub fn blocking_stage_in<J: Job>(&self, transaction: &rusqlite::Transaction<'_>, jobs: &[J]) -> Result<()> {
         acta_store::outbox::stage_blocking(transaction, &self.table, &staged(&self.stack, jobs)?)
+    }
+
+    /// Stages a [signal](crate::Ledger::signal) for a job of `queue`. If that job has finished by the time of the delivery,
+    /// the row is quarantined.
+    #[cfg(any(
+        feature = "mysql-async",
+        feature = "sqlx-mysql",
+        feature = "sqlx-sqlite",
+        feature = "sqlx-postgres",
+        feature = "tokio-postgres"
+    ))]
+    pub async fn signal_in(
+        &self,
+        connection: &mut impl acta_store::outbox::Stager,
+        (queue, id): (&str, &JobId),
+        name: &str,
+        payload: &impl Serialize,
+    ) -> Result<()> {
+        connection.stage(&self.table, &[self.staged_signal(queue, id, name, payload)?]).await
+    }
+
+    /// Stages a signal for a job of `queue` in a rusqlite transaction.
+    #[cfg(feature = "rusqlite")]
+    pub fn blocking_signal_in(
+        &self,
+        transaction: &rusqlite::Transaction<'_>,
+        (queue, id): (&str, &JobId),
+        name: &str,
+        payload: &impl Serialize,
+    ) -> Result<()> {
+        acta_store::outbox::stage_blocking(transaction, &self.table, &[self.staged_signal(queue, id, name, payload)?])
+    }
+
+    fn staged_signal(&self, queue: &str, id: &JobId, name: &str, payload: &impl Serialize) -> Result<Staged> {
+        let (name, payload) = self.stack.as_ref().map_err(Clone::clone)?.encryption.signal(id, name, payload)?;
+        Ok(Staged::signal(&queue.parse()?, id, &name, &payload))
     }
 }
 

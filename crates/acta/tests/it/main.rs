@@ -36,6 +36,7 @@ mod shutting_down;
 mod simulation;
 mod spans;
 mod staging;
+mod streams;
 mod test_ledger;
 mod transactions;
 mod waiting;

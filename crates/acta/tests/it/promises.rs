@@ -57,7 +57,7 @@ pub(crate) fn on_sqlite(given: Given) -> Opened {
     (Arc::new(SqliteStore::open(folder.path().join("acta.db"), options).unwrap()), Box::new(folder))
 }
 
-fn on_files(given: Given) -> Opened {
+pub(crate) fn on_files(given: Given) -> Opened {
     let folder = tempfile::tempdir().unwrap();
     let options = file::Options { clock: given.clock, random: Some(given.random) };
     (Arc::new(FileStore::open(folder.path().join("ledger"), options).unwrap()), Box::new(folder))

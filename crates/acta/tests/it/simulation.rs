@@ -11,6 +11,7 @@ mod operator;
 mod outbox;
 mod process;
 mod slots;
+mod streams;
 mod world;
 
 use std::panic::{catch_unwind, resume_unwind};

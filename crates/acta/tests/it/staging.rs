@@ -101,6 +101,27 @@ async fn stages_with_rusqlite() {
 }
 
 #[tokio::test]
+async fn a_staged_signal_arrives_once_although_its_row_is_delivered_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let (source, path) = sqlite_shop(folder.path());
+    let ledger = Ledger::open(&format!("sqlite:{}", folder.path().join("acta.db").display())).await.unwrap();
+    let (id, mut db) =
+        (ledger.enqueue(&Ship { order: 1 }).await.unwrap().id, rusqlite::Connection::open(path).unwrap());
+    let (outbox, transaction) = (Outbox::default(), db.transaction().unwrap());
+    outbox.blocking_signal_in(&transaction, (Ship::QUEUE, &id), "say", &1).unwrap();
+    outbox.blocking_stage_in(&transaction, &orders([2])).unwrap();
+    outbox.blocking_signal_in(&transaction, (Ship::QUEUE, &id), "say", &2).unwrap();
+    transaction.execute_batch("CREATE TABLE copy AS SELECT * FROM acta_outbox").unwrap();
+    transaction.commit().unwrap();
+    for _ in 0..2 {
+        check(&relayed(&source, folder.path()).await, 1..3);
+        let signals = ledger.jobs().unread_signals(&id).await.unwrap();
+        assert!(signals.iter().map(|signal| signal.payload.as_str()).eq(["1", "2"]), "{signals:?}");
+        db.execute_batch("INSERT INTO acta_outbox SELECT * FROM copy").unwrap();
+    }
+}
+
+#[tokio::test]
 async fn stages_with_sqlx_on_sqlite() {
     let folder = tempfile::tempdir().unwrap();
     let (source, path) = sqlite_shop(folder.path());

@@ -5,6 +5,7 @@ mod postgres;
 mod refused;
 mod rollbacks;
 mod shop;
+mod signals;
 mod sqlite;
 mod steps;
 
@@ -29,6 +30,7 @@ use rollbacks::{
 };
 use serde::{Deserialize, Serialize};
 use shop::{Shop, TestDb};
+use signals::a_signal_commits_or_rolls_back_with_the_transaction;
 use steps::{
     a_job_cannot_complete_past_a_failed_child, a_run_cannot_end_well_with_an_uncommitted_step,
     a_step_commits_or_rolls_back_with_its_writes, a_step_in_a_transaction_is_encrypted_and_keeps_its_place,
@@ -317,6 +319,7 @@ macro_rules! with_every_driver {
 with_every_driver! {
     job_commits_with_application_data,
     rollback_discards_the_job,
+    a_signal_commits_or_rolls_back_with_the_transaction,
     no_handler_starts_before_the_commit,
     wake_starts_idle_workers,
     duplicate_returns_the_existing_job,

@@ -20,7 +20,7 @@ const COMMANDS: &Groups = &[
 
 const JOBS: &Groups = &[
     ("Add jobs", &["add", "import"]),
-    ("Inspect jobs", &["list", "show", "history", "logs", "attachments", "explain", "export"]),
+    ("Inspect jobs", &["list", "show", "history", "logs", "stream", "attachments", "explain", "export"]),
     ("Deal with failures", &["failures", "restart", "handle", "reopen"]),
     ("Change jobs", &["cancel", "pause", "resume", "edit", "run-now", "erase"]),
     ("Workflows and waits", &["graph", "children", "retry", "signal", "patch"]),

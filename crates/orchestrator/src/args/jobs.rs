@@ -36,6 +36,10 @@ pub(crate) enum JobsCommand {
     History(JobArgs),
     /// Print a job's stdout and stderr
     Logs(JobArgs),
+    /// Print the events that a job has emitted; texts are joined, and other values get a line each
+    #[command(after_help = "Example:
+  orchestrator jobs stream \"$ID\" --follow --json")]
+    Stream(StreamArgs),
     /// List a job's input files and results, or download them
     #[command(after_help = "Example:
   orchestrator jobs attachments \"$ID\" --save . receipt.pdf")]
@@ -78,7 +82,7 @@ pub(crate) enum JobsCommand {
     Handle(ActArgs),
     /// Make handled failures open ones again
     Reopen(ActArgs),
-    /// Delete finished jobs now, with their steps, logs and files, but not their children
+    /// Delete finished jobs now, with their steps, streams, logs and files, but not their children
     #[command(after_help = "Example:
   orchestrator jobs erase --search customer=4711 --dry-run
   orchestrator jobs erase --search customer=4711 --reason 'request for erasure' --yes")]
@@ -97,6 +101,21 @@ pub(crate) struct JobArgs {
 
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct StreamArgs {
+    #[command(flatten)]
+    pub(crate) job: JobArgs,
+    /// Wait for further events until the job has finished
+    #[arg(long)]
+    pub(crate) follow: bool,
+    /// Resume after the event with this cursor, which --json shows
+    #[arg(long, value_name = "CURSOR")]
+    pub(crate) after: Option<String>,
+    /// Also the events of the children that the job awaits, and of theirs
+    #[arg(long)]
+    pub(crate) children: bool,
 }
 
 #[derive(Debug, clap::Args)]

@@ -29,6 +29,7 @@ mod schedules;
 mod serve;
 mod sessions;
 mod show;
+mod stream;
 mod tokens;
 mod transfer;
 mod worker;
@@ -116,6 +117,7 @@ async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) 
         JobsCommand::Export(args) => return export::export(settings, printer, &args).await,
         JobsCommand::Show(args) => return show::show(settings, printer, &args).await,
         JobsCommand::Logs(args) => return logs::logs(settings, printer, &args).await,
+        JobsCommand::Stream(args) => return stream::stream(settings, printer, &args).await,
         JobsCommand::Attachments(args) => return attachments::attachments(settings, printer, &args).await,
         JobsCommand::Explain(args) => return explain::explain(settings, printer, &args).await,
         JobsCommand::Graph(args) => return workflow::graph(settings, printer, &args).await,

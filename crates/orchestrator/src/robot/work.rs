@@ -19,6 +19,7 @@ use super::orders::{Order, Orders, Stop};
 use super::outcome::{AttemptResult, MAX_RESULT_BYTES, outcome_of};
 use super::process::{Line, Process, Start};
 use super::secrets::Secrets;
+use super::stream_file::StreamFile;
 use super::transfers::Transfers;
 use super::watch::{self, Deadline, Watch};
 use super::workflow::Phase;
@@ -119,8 +120,10 @@ impl Work<'_> {
             Err(failure) => return Ok(Worked::Ended(failure)),
         };
         let JobInput { job_id, input } = JobInput::of(&job.identity);
+        let mut stream =
+            transfers.watch(Box::pin(StreamFile::create(self.ledger, self.namespace, job, secrets))).await?;
         let variables = variables_of(job, job_id, &scratch).chain(phase.variables()).chain(folders.variables());
-        let mut process = match self.start(secrets, variables, input.to_string()) {
+        let mut process = match self.start(secrets, variables.chain([stream.variable()]), input.to_string()) {
             Ok(process) => process,
             Err(error) if super::is_shortage(&error) => return Err(error),
             Err(error) => {
@@ -139,7 +142,7 @@ impl Work<'_> {
                 printer.live(&text);
             }
         };
-        let worked = Box::pin(self.watch(&mut process, &scratch, deadline, orders, &mut output)).await?;
+        let worked = Box::pin(stream.during(self.watch(&mut process, &scratch, deadline, orders, &mut output))).await?;
         if matches!(worked, Worked::Ended(Outcome::Failed(_))) {
             watch::clear(&mut process).await;
         }
@@ -154,10 +157,9 @@ impl Work<'_> {
             }
         };
         let save = async {
-            match folders
-                .collect((self.ledger, self.namespace, job), outcome, |text| log.line(&secrets.mask(text)))
-                .await
-            {
+            let mut note = |text: &str| log.line(&secrets.mask(text));
+            let outcome = stream.end(phase.number, outcome, &mut note).await;
+            match folders.collect((self.ledger, self.namespace, job), outcome, note).await {
                 success @ Outcome::Succeeded(_) => phase.end(self.ledger, self.namespace, job, secrets, success).await,
                 other => other,
             }
@@ -244,7 +246,7 @@ fn shortened(failure: &acta::FailedJob) -> String {
 }
 
 /// The variables that a job's process gets from its robot, and that a jobdef therefore cannot set.
-pub(crate) const VARIABLES: [&str; 17] = [
+pub(crate) const VARIABLES: [&str; 18] = [
     "ACTA_ATTEMPT",
     "ACTA_CHILDREN",
     "ACTA_CHILDREN_FILE",
@@ -262,6 +264,7 @@ pub(crate) const VARIABLES: [&str; 17] = [
     "ACTA_ROBOT",
     "ACTA_SCHEDULED_AT",
     "ACTA_SPAWN_FILE",
+    "ACTA_STREAM_FILE",
 ];
 
 /// The environment variables that describe a job's attempt.

@@ -20,7 +20,7 @@ use super::spawn_file::{self, Group};
 /// One run of a program within its workflow.
 pub(super) struct Phase {
     /// The phase's number, from 1.
-    number: usize,
+    pub(super) number: usize,
     spawn_file: TempPath,
     /// The files that the program can read, each with the environment variable that names it.
     inputs: Vec<(&'static str, TempPath)>,

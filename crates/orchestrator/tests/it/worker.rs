@@ -2,6 +2,7 @@
 
 mod endings;
 mod queues;
+mod streams;
 
 use crate::common;
 

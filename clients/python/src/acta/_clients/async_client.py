@@ -11,6 +11,7 @@ from .._attachments.attachment import Attachment, FilePath, Writable
 from .._attachments.download import Downloads
 from .._items.options import ItemOptions, NewItem
 from .._model.job import Added, Job, Staged
+from .._model.stream import StreamEvent
 from .._model.wire import FOREVER, Duration
 from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried, Signal
 from .._producing import keys, operations
@@ -19,6 +20,7 @@ from .._producing.following import Follower
 from .._producing.keys import Target
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Declaration, Schedule, ScheduleOptions
+from .._producing.streams import StreamReader
 from .client import BaseClient
 
 
@@ -43,6 +45,10 @@ class AsyncQueue(BaseQueue):
     async def enqueue_many_in(self, connection: Any, items: Iterable[NewItem]) -> list[Staged]:
         """Add several items in that transaction, with one statement."""
         return await self._stage(connection, items, is_async=True)
+
+    async def signal_in(self, connection: Any, job_id: str, name: str, payload: Any = None) -> None:
+        """Send a signal to a job of this queue when that transaction commits, as `Queue.signal_in` does."""
+        await self._stage_signal(connection, job_id, name, payload, is_async=True)
 
     def find(
         self,
@@ -112,6 +118,21 @@ class AsyncClient(BaseClient):
         follower = Follower(self._cipher, job_id, timeout, self._http.timeout)
         while not follower.has_ended:
             yield await self._http.run_async(follower.next_change())
+
+    async def stream(
+        self,
+        job_id: str,
+        *,
+        after: str | None = None,
+        children: bool = False,
+        timeout: Duration = FOREVER,
+        queue: str | BaseQueue | None = None,
+    ) -> AsyncIterator[StreamEvent]:
+        """Yield the events that a job emits, as `Client.stream` does. Each reader has a thread and a connection."""
+        reader = StreamReader(self._cipher, Target(job_id, queue), after, children, timeout, self._http.timeout)
+        while not reader.has_ended:
+            for raw in await self._http.run_async(reader.next_page()):
+                yield reader.parse(raw)
 
     async def logs(self, job_id: str) -> str:
         """Read a job's whole log."""

@@ -10,6 +10,7 @@ from .._attachments.attachment import Attachment, FilePath, Writable
 from .._attachments.download import Downloads
 from .._hooks.middleware import Middleware, chain_of_client
 from .._model.job import Job
+from .._model.stream import StreamEvent
 from .._model.wire import FOREVER, Duration, seconds
 from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried, Signal
 from .._producing import keys, operations
@@ -18,6 +19,7 @@ from .._producing.following import Follower
 from .._producing.keys import Target
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Schedule
+from .._producing.streams import StreamReader
 from .._transaction.outbox import USUAL_TABLE
 from .._transaction.staging import Staging
 from .._transport.endpoint import Endpoint
@@ -75,7 +77,7 @@ class BaseClient:
           queue.
         - `consume` allows loops, workers and Robocorp inputs, with steps, waits and files. It also allows reading the
           jobs that this token claimed last, with their logs, files, children and dependencies.
-        - `follow` allows `job`, `result` and `follow` for the jobs that this token added.
+        - `follow` allows `job`, `result`, `follow` and `stream` for the jobs that this token added.
         - `read` allows all reading, including `find`, `graph` and `schedules`.
         - `signal` allows `signal`.
         - `operate` allows `cancel`, `restart` and `retry`.
@@ -152,6 +154,26 @@ class Client(BaseClient):
         follower = Follower(self._cipher, job_id, timeout, self._http.timeout)
         while not follower.has_ended:
             yield self._http.run(follower.next_change())
+
+    def stream(
+        self,
+        job_id: str,
+        *,
+        after: str | None = None,
+        children: bool = False,
+        timeout: Duration = FOREVER,
+        queue: str | BaseQueue | None = None,
+    ) -> Iterator[StreamEvent]:
+        """Yield the events that a job emits, with its progress and states, until its `"end"`.
+
+        `after` is the `cursor` of the last event that you have. `children` adds the events of the children that the job
+        awaits, and of theirs. `job_id` may be the job's key, and an outage is waited out, as in `result`.
+
+        If the job has not finished within `timeout`, `TimeoutError` follows the events so far.
+        """
+        reader = StreamReader(self._cipher, Target(job_id, queue), after, children, timeout, self._http.timeout)
+        while not reader.has_ended:
+            yield from map(reader.parse, self._http.run(reader.next_page()))
 
     def logs(self, job_id: str) -> str:
         """Read a job's whole log."""

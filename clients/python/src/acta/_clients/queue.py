@@ -72,6 +72,14 @@ class Queue(BaseQueue):
         """Add several items in that transaction, with one statement. See `enqueue_in`."""
         return complete(self._stage(connection, items, is_async=False))
 
+    def signal_in(self, connection: Any, job_id: str, name: str, payload: Any = None) -> None:
+        """Like `Client.signal`, for a job of this queue, but when your transaction commits. See `enqueue_in`.
+
+        `job_id` may be the job's key. If the job is missing or has finished, a ledger in your database refuses the
+        statement, and a relay quarantines the outbox's row.
+        """
+        complete(self._stage_signal(connection, job_id, name, payload, is_async=False))
+
     def find(
         self,
         *,

@@ -73,6 +73,8 @@ class Pause:
     job_id: str | None = None
     is_endless: bool = False
     is_claimed: bool = False
+    # For a coroutine that would poll far too often, or be too late.
+    always_holds: bool = False
 
 
 # Work on this machine's files, which a coroutine must do on a thread.

@@ -26,6 +26,10 @@ def has_finished(job: Job) -> bool:
     return job.state in ("succeeded", "failed", "cancelled")
 
 
+def max_hold(request_timeout: float | None) -> float:
+    return min(_HOLD, (request_timeout or FOREVER) / 2)
+
+
 def within_wait(request: Request, started: float, limit: float) -> Request:
     """Repeat a request for as long as its caller waits for a job."""
     if limit == 0:
@@ -53,7 +57,7 @@ class Follower:
         self._headers = headers or {}
         self._limit = seconds("timeout", timeout)
         self._start = monotonic() if started is None else started
-        self._max_hold = min(_HOLD, (request_timeout or FOREVER) / 2)
+        self._max_hold = max_hold(request_timeout)
         self._job: Job | None = None
         # Changes with the job's state, attempts and progress.
         self._version: str | None = None

@@ -54,7 +54,7 @@ class Target:
         return None if queue is None else qualify(queue)
 
 
-def _on_job(
+def on_job(
     target: Target, operation: Callable[[str], Operation[T]], limit: Callable[[Request], Request]
 ) -> Operation[T]:
     """An id is tried first, and so costs nothing more. `limit` bounds the lookup by what is left of the call's time."""
@@ -86,7 +86,7 @@ def result(cipher: Cipher, target: Target, timeout: Duration, request_timeout: f
     def wait(job_id: str) -> Operation[Any]:
         return Follower(cipher, job_id, timeout, request_timeout, started, target.headers()).result()
 
-    return _on_job(target, wait, limit)
+    return on_job(target, wait, limit)
 
 
 def cancel(target: Target, force: bool, reason: str | None) -> Operation[None]:
@@ -121,4 +121,4 @@ def _send(target: Target, request_for: Callable[[str], Request]) -> Operation[An
         request.headers |= target.headers()
         return (yield limit(request))
 
-    return _on_job(target, act, limit)
+    return on_job(target, act, limit)

@@ -10,7 +10,7 @@ from .._items.options import NewItem
 from .._model.job import Added, Staged
 from .._model.remainder import Remainder
 from .._model.request import Operation, Request
-from .._model.wire import qualify, queue_path
+from .._model.wire import NAME_RULE, is_name, qualify, queue_path
 from .._runtime.process import PerProcess
 from .._runtime.threads import on_file_thread
 from .._transaction.connection import stage
@@ -62,18 +62,31 @@ class BaseQueue:
 
     async def _stage(self, connection: Any, items: Iterable[NewItem], *, is_async: bool) -> list[Staged]:
         async def send(items: list[NewItem]) -> list[Staged]:
-            if refused := repeat_refused(self._http):
-                await on_file_thread(refused.wait) if is_async else refused.wait()
-            try:
-                written = await stage(connection, self._staging_for(connection), self.name, items, is_async)
-            except NoLedger:
-                await self._http.run_async(self._create_ledger(), is_async=is_async)
-                written = await stage(connection, self._staging_for(connection), self.name, items, is_async)
-            if announcement := announce(self._http, written.file):
-                await on_file_thread(announcement.wait) if is_async else announcement.wait()
-            return written.items
+            return await self._write_in(connection, encode_items(items), is_async)
 
         return await self._middleware.enqueue(self.name, items, send, is_async=is_async)
+
+    async def _stage_signal(self, connection: Any, job_id: str, name: str, payload: Any, *, is_async: bool) -> None:
+        if not isinstance(job_id, str) or not job_id:
+            raise ValueError(f"{job_id!r} is not a job id or key")
+        if not is_name(name):
+            raise ValueError(f"invalid signal name {name!r}: use {NAME_RULE}")
+        self._cipher.refuse_late_keys()
+        # In an outbox, the lane keeps the signals of one job in order.
+        signal = {"signalTo": job_id, "lane": job_id, "name": name, "payload": self._cipher.encrypt(payload, job_id)}
+        await self._write_in(connection, [signal], is_async)
+
+    async def _write_in(self, connection: Any, jobs: list[dict[str, Any]], is_async: bool) -> list[Staged]:
+        if refused := repeat_refused(self._http):
+            await on_file_thread(refused.wait) if is_async else refused.wait()
+        try:
+            written = await stage(connection, self._staging_for(connection), self.name, jobs, is_async)
+        except NoLedger:
+            await self._http.run_async(self._create_ledger(), is_async=is_async)
+            written = await stage(connection, self._staging_for(connection), self.name, jobs, is_async)
+        if announcement := announce(self._http, written.file):
+            await on_file_thread(announcement.wait) if is_async else announcement.wait()
+        return written.items
 
     def _staging_for(self, connection: Any) -> Staging:
         """The test kit replaces it."""

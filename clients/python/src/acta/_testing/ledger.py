@@ -8,9 +8,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from .._encryption.cipher import Cipher
 from .._model.errors import ActaError, ApiError, LeaseLost
 from .._model.json import encode
 from .._model.wire import job_path, queue_path
+from .._producing import keys
 from .._runtime.process import PerProcess
 from .._transport.endpoint import Endpoint
 from .._transport.http import Http
@@ -120,6 +122,10 @@ class TestLedger:
 
     def _add_jobs(self, entry: Entry) -> list[str]:
         # With the key, two processes may deliver the same entry.
+        if "signalTo" in (first := json.loads(self.journal.with_ledger_ids(entry.items.encode()))[0]):
+            target = keys.Target(first["signalTo"], entry.queue)
+            self.http.run(keys.signal(Cipher(), target, first["name"], first["payload"], entry.name))
+            return []
         headers = {"Idempotency-Key": entry.name}
         reply = self._post(f"{queue_path(entry.queue)}/items", f'{{"items":{entry.items}}}'.encode(), headers)
         return [item["id"] for item in reply["items"]]

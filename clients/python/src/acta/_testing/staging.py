@@ -51,7 +51,7 @@ class TestStaging(Staging):
             outbox.checked_payload(f"items[{index}]", queue, job)
         connection = ApplicationConnection(self._connection, "postgresql")
         url = reachable_url(connection)
-        results = predict(self._ledger, queue, jobs)
+        results = [] if "signalTo" in jobs[0] else predict(self._ledger, queue, jobs)
         transaction = yield Statement(TRANSACTION, [], returns=True)
         ids = [str(result.id) for result in results]
         self._ledger.record(Entry(self._name, queue, encode(jobs).decode(), url, transaction, None, ids), connection)

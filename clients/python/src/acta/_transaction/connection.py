@@ -5,11 +5,10 @@ import itertools
 import os
 import re
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from typing import Any, NamedTuple, TypeVar, cast
 
-from .._items.options import NewItem
 from .._model.errors import make_queue_full
 from .staging import Dialect, Staging, Statement, Statements, Written
 
@@ -30,7 +29,7 @@ _DIALECTS: dict[str, Dialect] = {
 _QUEUE_FULL = "ACTA8"
 
 
-async def stage(connection: Any, staging: Staging, queue: str, items: Iterable[NewItem], is_async: bool) -> Written:
+async def stage(connection: Any, staging: Staging, queue: str, jobs: list[dict[str, Any]], is_async: bool) -> Written:
     """Without `is_async`, it never suspends."""
     driver = Driver(connection)
     if driver.is_async and not is_async:
@@ -38,7 +37,7 @@ async def stage(connection: Any, staging: Staging, queue: str, items: Iterable[N
     if is_async and not driver.is_async:
         raise TypeError(f"{type(connection).__name__} would block the event loop; use Client, or a task's enqueue_in")
     try:
-        return await driver.run(staging.statements(driver.dialect, queue, items, driver.alias))
+        return await driver.run(staging.statements(driver.dialect, queue, jobs, driver.alias))
     except Exception as error:
         if staging.is_missing_table(error):
             raise staging.missing_table(driver.dialect) from error

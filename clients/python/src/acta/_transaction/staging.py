@@ -2,14 +2,12 @@
 
 import json
 import re
-from collections.abc import Generator, Iterable
+from collections.abc import Generator
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any, Literal, NamedTuple, TypeVar, cast
 
 from .._hooks.tracing import trace_headers
-from .._items.new_items import encode_items
-from .._items.options import NewItem
 from .._model.errors import ActaError
 from .._model.job import Staged
 from .._model.json import encode
@@ -44,6 +42,7 @@ _MIN_FORMAT = 19
 _ENQUEUE = f"""SELECT CAST(json_agg(to_json(added) ORDER BY ordinality) AS text)
 FROM acta.enqueue_many(CAST(? AS text), CAST(CAST(? AS text) AS json)) WITH ORDINALITY added
 WHERE (SELECT format FROM acta.ledger WHERE one) >= {_MIN_FORMAT}"""
+_SIGNAL = "SELECT acta.signal(CAST(? AS text), CAST(? AS text), CAST(? AS text), CAST(CAST(? AS text) AS json))"
 _WAKE = "SELECT CAST(acta.wake(CAST(? AS text)) AS text)"
 _MYSQL_NO_SUCH_TABLE = 1146
 
@@ -73,9 +72,9 @@ class Staging:
         self.relayed_alias: str | None = None
 
     def statements(
-        self, dialect: Dialect, queue: str, items: Iterable[NewItem], alias: str | None
+        self, dialect: Dialect, queue: str, jobs: list[dict[str, Any]], alias: str | None
     ) -> Statements[Written]:
-        jobs = encode_items(items)
+        """`jobs` are encoded items, or else one signal in the form of its outbox row."""
         if not jobs:
             return Written([])
         has_ledger, has_outbox, now = False, True, datetime.now(timezone.utc)
@@ -100,7 +99,13 @@ class Staging:
         raise self._missing_relay(dialect)
 
     def _add_to_ledger(self, queue: str, jobs: list[dict[str, Any]], now: datetime) -> Statements[list[Staged]]:
-        rows = yield Statement(_ENQUEUE, [queue, encode(as_in_sql(jobs, now)).decode()], returns=True)
+        if target := jobs[0].get("signalTo"):
+            yield Statement(
+                _SIGNAL, [queue, target, jobs[0]["name"], encode(jobs[0]["payload"]).decode()], returns=True
+            )
+            rows = "[]"
+        else:
+            rows = yield Statement(_ENQUEUE, [queue, encode(as_in_sql(jobs, now)).decode()], returns=True)
         if rows is None:
             raise ActaError(OLD_LEDGER)
         if self._wake:

@@ -66,9 +66,9 @@ class Http:
                     reply = await on_file_thread(step) if is_async else step()
                 elif is_async:
                     await asyncio.sleep(step.seconds)
-                    if len(self._holding) < _MAX_HOLDING:
+                    if len(self._holding) < _MAX_HOLDING and not step.always_holds:
                         self._holding.add(operation)
-                    reply = operation in self._holding
+                    reply = step.always_holds or operation in self._holding
                 else:
                     if step.job_id and not wait:
                         wait = waits.begin_wait(step.job_id, step.is_endless)

@@ -16,7 +16,7 @@ from .._model.wire import FOREVER, Duration
 from .._model.workflow import ChildCounts, JobResult, LinkStatus, Spawned
 from .._producing.producer import BaseQueue
 from .attempt import Attempt
-from .waits import async_waits, family, misuse, steps, waits
+from .waits import async_waits, emitting, family, misuse, steps, waits
 from .waits.hold import Held, hold
 from .waits.plain_step import PlainStep
 from .waits.retries import Backoff, Errors, StepOptions
@@ -85,6 +85,13 @@ class AsyncItem:
 
     async def log(self, text: str) -> None:
         await self._attempt.in_thread(self._item.log, text)
+
+    def emit(self, value: Any, *, stream: str | None = None) -> Coroutine[Any, Any, None]:
+        return self._make_room(is_full=emitting.emit(self._attempt, value, stream))
+
+    async def _make_room(self, is_full: bool) -> None:
+        if is_full:
+            await self._attempt.in_thread(self._attempt.flush_stream)
 
     @overload
     def step(

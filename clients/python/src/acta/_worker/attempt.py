@@ -6,7 +6,7 @@ import asyncio
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import copy_context
 from datetime import datetime, timedelta
 from functools import partial
@@ -40,6 +40,7 @@ from .branches import AsyncCalls
 from .facts import Facts, Observed, Origin, StopCause, origin_of, span
 from .failure_log import FailureLog
 from .outcome import CANCELLED, RELEASE, STOPPED, Outcome, from_exception, success
+from .outgoing import Batch, Marks, Outgoing
 from .replay_order import ReplayOrder
 from .stalls import stalls
 from .waits.history import History, Scope
@@ -138,6 +139,8 @@ class Attempt(Job):
         self.order = ReplayOrder()
         self.late_calls = LateCalls()
         self.transactions = TransactionFaults()
+        # None until the job has a stream.
+        self.stream = Outgoing(has_stream=True) if "hasStream" in self.plan else None
         uncommitted.listen()
 
     @property
@@ -433,6 +436,8 @@ class Attempt(Job):
         self.holder.owner.require(self.id)
         if self.is_settled:
             raise ActaError(f"{self.id} is already settled")
+        with suppress(LeaseLost, FinalFailure):
+            self.flush_stream()
         if self.ending:
             outcome = self.outcome_of_error(self.ending)
         elif outcome["outcome"] == "failed":
@@ -493,6 +498,29 @@ class Attempt(Job):
             raise
 
     def report(self, kind: str, headers: dict[str, str] | None = None, /, **body: Any) -> Response:
+        """The job's events so far are written first."""
+        self.flush_stream()
+        return self._post(kind, body, headers)
+
+    def flush_stream(self) -> None:
+        if self.stream:
+            self.stream.flush(self._write_events)
+
+    def _write_events(self, batch: Batch) -> Marks:
+        try:
+            marks: Marks = self._post("stream", batch).json()["marks"]
+        except ApiError as error:
+            if error.status not in (400, 413):
+                raise
+            raise self.refuse_stream(str(error)) from error
+        return marks
+
+    def refuse_stream(self, why: str) -> FinalFailure:
+        """Another attempt would be refused too. Returns the error to raise."""
+        self.end_regardless(error := FinalFailure(why, "stream-refused"))
+        return error
+
+    def _post(self, kind: str, body: dict[str, Any], headers: dict[str, str] | None = None) -> Response:
         self.holder.owner.require(self.id)
         token = current_contact.set(self.contact)
         try:

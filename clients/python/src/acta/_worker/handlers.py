@@ -18,7 +18,7 @@ from .django_hooks import is_in_use, own_orm_thread, renew_connections
 from .handler_task import HandlerTask
 from .item import Item, make_current
 from .redefinition import is_redefinition
-from .waits import run_end
+from .waits import emitting, run_end
 from .waits.hold import Held
 
 Handler = Callable[[Item], Any]
@@ -91,6 +91,7 @@ class Handlers:
         if not call.is_shared:
             call.attempts[0].check()
             call.attempts[0].refuse_repeat()
+        emitting.reopen(call.attempts)
         try:
             self._around(call, [renew_connections] if is_in_use() and not keeps_connections else []).run(work)
             if call.handler.size:
@@ -108,6 +109,8 @@ class Handlers:
         if not call.is_shared:
             await first.check_async()
             first.refuse_repeat()
+        if any(attempt.stream for attempt in call.attempts):
+            await first.in_thread(emitting.reopen, call.attempts)
         try:
             around = self._around(call, [own_orm_thread] if is_in_use() else [])
             await around.run_async(lambda: _await(call, lambda: _invoke(call)))
@@ -182,7 +185,8 @@ def _prepare_end(call: Call, error: BaseException | None) -> None:
 
 async def _prepare_end_async(call: Call, error: BaseException | None) -> None:
     may_go_on = error is None or any(attempt.pending.is_leaving for attempt in call.attempts)
-    if may_go_on and any(map(run_end.has_work, call.attempts)):
+    has_events = any(attempt.stream and not attempt.outcome for attempt in call.attempts)
+    if has_events or (may_go_on and any(map(run_end.has_work, call.attempts))):
         await call.attempts[0].in_thread(_prepare_end, call, error)
 
 

@@ -29,7 +29,7 @@ from .._runtime.contact import current_contact
 from .async_item import AsyncItem
 from .attempt import Attempt
 from .outcome import RELEASE, failure, success
-from .waits import family, misuse, run_end, steps, waits
+from .waits import emitting, family, misuse, run_end, steps, waits
 from .waits.history import current_scope
 from .waits.hold import Held, hold
 from .waits.plain_step import PlainStep
@@ -174,6 +174,17 @@ class Item(Job):
         """Append a line to the job's log, unless the run is still passing steps and waits that an earlier one saved."""
         if not self._is_silent():
             self._attempt.report("logs", text=wire.text(text).removesuffix("\n") + "\n")
+
+    def emit(self, value: Any, *, stream: str | None = None) -> None:
+        """Add an event for `Client.stream` to read: any JSON value of up to 1 MiB, which `stream` can give a name.
+
+        It waits for the ledger only when the buffer is full. Events are durable before their step is saved or their job
+        settles. A replay emits nothing again, and code that runs again replaces its earlier events.
+
+        It raises `LeaseLost`, but not `Cancelled`. In a long blocking step, call `check` between events.
+        """
+        if emitting.emit(self._attempt, value, stream):
+            self._attempt.flush_stream()
 
     def _is_silent(self) -> bool:
         steps.read(self._attempt)

@@ -59,6 +59,7 @@ async function admit(call: Call): Promise<Run[]> {
     const run = createRun(attempt, call);
     try {
       if (attempt.isInDoubt) await call.queueWorker.leases.renew(call.attempts, { onOutage: call.noteOutage });
+      if (run.emitter) await run.emitter.flush();
       run.admit();
       runs.push(run);
     } catch (error) {

@@ -17,6 +17,7 @@ import { Waits } from "./waits.js";
 
 export class Durable implements Ending {
   readonly steps: Steps;
+  readonly tries: Tries;
   readonly family: Family;
   readonly waits: Waits;
   readonly transactions: Transactions;
@@ -30,7 +31,8 @@ export class Durable implements Ending {
     const races = (this.races = new Races(journal));
     const [forks, due] = [new Forks(races), new DueWaits(journal)];
     const calls = (this.#calls = new Calls(journal, failures, transactions, forks, races));
-    this.steps = new Steps(journal, calls, new Tries(journal, calls, failures, due), transactions);
+    this.tries = new Tries(journal, calls, failures, due);
+    this.steps = new Steps(journal, calls, this.tries, transactions);
     this.family = new Family(journal, calls);
     this.waits = new Waits(journal, calls, failures, transactions, due, forks, races);
   }

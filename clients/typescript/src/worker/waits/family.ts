@@ -80,9 +80,13 @@ export class Family {
   }
 
   /** The server saves the children and the step together, so a repeat is harmless. */
-  async #add({ id }: StepCall, { target, items: given, detached }: Spawn): Promise<Wire<"Spawned"> | undefined> {
+  async #add(
+    { id, within }: StepCall,
+    { target, items: given, detached }: Spawn,
+  ): Promise<Wire<"Spawned"> | undefined> {
     const { journal } = this;
     let saved: Wire<"Spawned"> | undefined;
+    if (journal.run.emitter) await journal.run.emitter.beginTry(within, id);
     journal.begin(id);
     try {
       const batch = prepare(journal.run.queueWorker.link.http.cipher, target, given, MAX_SPAWNED);

@@ -7,6 +7,7 @@ import type { Wire } from "../../model/wire.js";
 import type { Scope } from "../../runtime/bounds.js";
 import { get, type Query, type Reply, type Request } from "../../transport/http.js";
 import type { Run } from "../run.js";
+import { Emitter } from "./emitter.js";
 import { describeStep, ENTRY_PREFIX } from "./step-names.js";
 
 interface SaveOptions {
@@ -18,6 +19,9 @@ interface SaveOptions {
   isTentative?: boolean;
 }
 
+type Member = [name: string, json: string];
+type PostOptions = Pick<Request, "headers" | "tryMs">;
+
 const FIRST_RUN: Wire<"Replay"> = { calls: [], last: null, around: [], children: 0 };
 
 export class Journal {
@@ -25,6 +29,8 @@ export class Journal {
   lastSaved: string | undefined;
   /** Hears that this run has come to further steps. */
   onReach: (() => void) | undefined;
+  /** How many steps, spawns and waits have been called, and have not returned. */
+  openCalls = 0;
   readonly #saved = new Map<string, unknown>();
   readonly #reached = new Set<string>();
   /** The notes that are not saved yet, each with its request once that is sent. */
@@ -41,6 +47,14 @@ export class Journal {
   #lastReport: Promise<unknown> = Promise.resolve();
 
   constructor(readonly run: Run) {}
+
+  /** Gives the job a stream. */
+  get emitter(): Emitter {
+    const { run } = this;
+    return (run.emitter ??= new Emitter(run, run.queueWorker.link.http.cipher, (fields, items) =>
+      this.#post("stream", fields, ["items", items]),
+    ));
+  }
 
   /** Reads the saved steps, once. `get`, `has`, `known`, `ahead` and `isSilent` need that. */
   load(): Promise<Wire<"Replay">> {
@@ -195,13 +209,13 @@ export class Journal {
     return (await this.whileAsking(this.send<Body>(get(`/jobs/${this.run.attempt.id}/${route}`, query)))).body;
   }
 
-  /** `member` is a name and its value as JSON. */
-  async post<Body>(
-    route: string,
-    fields: object,
-    member?: [string, string],
-    options?: Pick<Request, "headers" | "tryMs">,
-  ): Promise<Body> {
+  /** `member` is a name and its value as JSON. The job's events so far are written first. */
+  post<Body>(route: string, fields: object, member?: Member, options?: PostOptions): Promise<Body> {
+    const send = () => this.#post<Body>(route, fields, member, options);
+    return this.run.emitter?.flush().then(send) ?? send();
+  }
+
+  async #post<Body>(route: string, fields: object, member?: Member, options?: PostOptions): Promise<Body> {
     const { attempt, queueWorker } = this.run;
     const all = { robot: queueWorker.link.robot, fence: attempt.fence, ...fields };
     const body = member ? withMember(all, ...member) : JSON.stringify(all);

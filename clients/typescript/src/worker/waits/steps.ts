@@ -72,6 +72,7 @@ export class Steps {
     };
     let transaction: string | undefined;
     const save = async (json: string) => {
+      await run.emitter?.flush();
       transaction = await record.save(json);
       if (transactions.hasLostCall(call.id)) await record.saveNote(UNDONE_PREFIX + call.id);
     };

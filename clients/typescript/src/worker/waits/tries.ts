@@ -50,6 +50,10 @@ export class Tries {
     private readonly due: DueWaits,
   ) {}
 
+  get isRunning(): boolean {
+    return this.#running.size > 0;
+  }
+
   /** Repeats `tryOnce` as the ledger says. `isFutile` tells an error that no further try can get past. */
   async repeat<T>(call: StepCall, policy: Policy, tryOnce: () => Promise<T>, isFutile?: (error: unknown) => boolean) {
     const { maxAttempts, backoff } = policy;
@@ -83,7 +87,8 @@ export class Tries {
 
   /** Makes one try. With `mustEnd`, a timeout is thrown only when the function has ended. */
   async call({ id, name, within }: StepCall, work: Work, { timeoutMs }: Policy, mustEnd: boolean): Promise<unknown> {
-    const { attempt, call } = this.journal.run;
+    const { run } = this.journal;
+    const { attempt, call } = run;
     const outer = within.map((step) => this.#running.get(step)).findLast(Boolean);
     const own = timeoutMs === Infinity ? undefined : new AbortController();
     const context = {
@@ -92,7 +97,7 @@ export class Tries {
       },
     };
     const start = () => {
-      this.journal.run.noteStart();
+      run.noteStart();
       return asRoot(() => work(context));
     };
     const timed = async (controller: AbortController) => {
@@ -102,11 +107,14 @@ export class Tries {
       if (stop.aborted) controller.abort(stop.reason);
       return withTimeout(start, timeoutMs, () => controller.abort(timeout), timeout, mustEnd).finally(forget);
     };
+    if (run.emitter) await run.emitter.beginTry(within, id);
     this.journal.begin(id);
     this.#running.set(id, own?.signal);
     call.noteStep(attempt, id);
     try {
-      return await asStepOf(attempt, id, () => (own ? timed(own) : start()));
+      const value = await asStepOf(attempt, id, () => (own ? timed(own) : start()));
+      run.emitter?.endTry(id);
+      return value;
     } finally {
       this.#running.delete(id);
       call.noteStep(attempt, [...this.#running.keys()].at(-1));

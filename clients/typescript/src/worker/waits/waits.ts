@@ -252,10 +252,12 @@ export class Waits {
       );
     }
     this.#open.set(identity, open);
+    if (this.journal.openCalls++ === 0) this.journal.run.emitter?.noteCall([], open.key);
     try {
       return await wait(use);
     } finally {
       this.#open.delete(identity);
+      this.journal.openCalls--;
     }
   }
 }

@@ -41,8 +41,10 @@ pub struct Delivery {
     pub namespace: Namespace,
     /// The idempotency key of the delivery.
     pub key: Label,
-    /// The job.
+    /// The job. Of a signal's row, only the payload counts.
     pub job: JobSpec,
+    /// For a signal: the id or key of its job, and its name.
+    pub signal: Option<(Label, Name)>,
 }
 
 /// Builds a delivery's idempotency key from the outbox id and the message id. Neither id is ever reused, so keys stay
@@ -130,7 +132,10 @@ impl Row {
         let namespace: Namespace = self.namespace.parse()?;
         // The ledger checks the attributes, because the queue's settings may supply a key that they need.
         job.check(namespace.family(), None)?;
-        Ok(Delivery { namespace, key: delivery_key(source, &self.message)?, job: JobSpec { attributes, ..job } })
+        let name = || Name::new("the signal's name", self.name.as_deref().unwrap_or_default());
+        let signal = options.signal_to.map(|job| name().map(|name| (job, name))).transpose()?;
+        let key = delivery_key(source, &self.message)?;
+        Ok(Delivery { namespace, key, job: JobSpec { attributes, ..job }, signal })
     }
 }
 
@@ -162,7 +167,7 @@ mod tests {
     fn row_converts_to_a_job() {
         let options = r#"{"maxAttempts": 4, "lease": "2m", "key": "INV-1", "whileLive": true, "backoff": "none"}"#;
         let row = Row { options: Some(options.into()), dedup_key: Some("once".into()), ..row() };
-        let Delivery { namespace, key, job } = row.delivery("shop", held(0, 0)).unwrap();
+        let Delivery { namespace, key, job, .. } = row.delivery("shop", held(0, 0)).unwrap();
         assert_eq!((namespace.to_string(), key.as_str()), ("transactions/mail".into(), "outbox:shop:6f1c"));
         assert_eq!(job.payload.as_str(), "{\"to\": 1.0}");
         assert_eq!((job.max_attempts, job.lease), (Some(4), Some(Span::from_millis(120_000))));

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Map;
 
 use crate::model::{Attributes, Backoff, JobSpec, Span};
-use crate::value::{Error, Label, Namespace, Result, Timestamp, Traceparent};
+use crate::value::{Error, JobId, Json, Label, Name, Namespace, Result, Timestamp, Traceparent};
 
 /// The `options` column. Uses the same keys as the ledger's `enqueue_many`.
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -30,6 +30,9 @@ pub(crate) struct Options {
     pub(super) backoff: Option<Backoff>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) traceparent: Option<Traceparent>,
+    /// Makes the row a signal for the job with this id or key. A relay that cannot send signals refuses the member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) signal_to: Option<Label>,
 }
 
 #[derive(Serialize)]
@@ -80,6 +83,18 @@ pub struct Staged {
 }
 
 impl Staged {
+    /// The row of a signal. Its lane keeps the signals of one job in order.
+    pub fn signal(namespace: &Namespace, job: &JobId, name: &Name, payload: &Json) -> Self {
+        Self {
+            namespace: namespace.to_string(),
+            name: Some(name.to_string()),
+            payload: payload.as_str().to_owned(),
+            lane: Some(job.to_string()),
+            dedup_key: None,
+            options: Some(serde_json::json!({ "signalTo": job }).to_string()),
+        }
+    }
+
     /// Converts a job to a row. Rejects an invalid job now, while the application can still handle the error.
     pub fn new(namespace: &Namespace, job: &JobSpec) -> Result<Self> {
         job.check(namespace.family(), None)?;
@@ -101,6 +116,7 @@ impl Staged {
             retryable: job.retryable,
             backoff: job.backoff,
             traceparent: job.traceparent.clone(),
+            signal_to: None,
         };
         let wrong = |error: serde_json::Error| Error::invalid("options", "", format!("cannot be serialised: {error}"));
         let options = serde_json::to_string(&AllOptions { options, attributes: &job.attributes }).map_err(wrong)?;

@@ -1,7 +1,8 @@
-//! Reads a job's saved steps in their order, which is its *journal*: for a replay, and to cut it for a restart.
+//! Reads a job's saved steps in their order, which is its *journal*: for a replay, for a restart and for its stream.
 
 mod cut;
 mod replay;
+mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -10,6 +11,7 @@ use std::collections::{BTreeMap, HashSet};
 pub(crate) use self::cut::wait_title;
 pub use self::cut::{Cut, acted_on, has_history, titles};
 pub use self::replay::{LateStart, Overtaken, Replay, SavedCall, SavedFailure};
+pub use self::stream::{PHASE_MARK, rewind};
 use crate::model::steps::{StepName, short};
 use crate::value::Json;
 

@@ -55,7 +55,7 @@ impl Shop {
             let refused =
                 |why: String| Error::conflict(format!("the ledger refuses {name}: {why}; Deliver retries it"));
             let lease = RelayLease { since: row.staged_at, now: row.staged_at };
-            let Delivery { namespace, key, job } =
+            let Delivery { namespace, key, job, .. } =
                 row.delivery(&source, lease).map_err(|reason| refused(reason.to_string()))?;
             ledger.store().add_once(namespace, vec![(key, job)]).await.map_err(|error| refused(error.to_string()))?;
             *is_in_ledger = true;

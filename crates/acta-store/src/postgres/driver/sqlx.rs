@@ -7,9 +7,9 @@ use sqlx::postgres::{PgConnection, PgDatabaseError, PgRow};
 
 use crate::Opened;
 use crate::caller::{Caller, Sealed};
-use crate::postgres::caller::{self, COMPLETE, CallerContext, ClaimColumns, STATEMENT, STEP};
+use crate::postgres::caller::{self, COMPLETE, CallerContext, ClaimColumns, SIGNAL, STATEMENT, STEP};
 use crate::postgres::errors::{self, ServerError};
-use crate::{CallerStep, StepConnection};
+use crate::{CallerSignal, CallerStep, StepConnection};
 
 impl Sealed for PgConnection {}
 
@@ -26,6 +26,16 @@ impl Caller for PgConnection {
         let rows = sqlx::query(STATEMENT).persistent(false).bind(queue).bind(jobs).fetch_all(self).await;
         let rows = rows.map_err(|error| translate(&scene, &error))?;
         rows.iter().map(|row| read(row).map_err(|error| translate(&scene, &error))?).collect()
+    }
+
+    async fn signal(
+        &mut self,
+        ledger: &Opened,
+        CallerSignal { queue, id, name, payload }: &CallerSignal,
+    ) -> Result<()> {
+        let scene = CallerContext::new(ledger, Some(queue))?;
+        let query = sqlx::query(SIGNAL).persistent(false).bind(queue.to_string()).bind(id.as_str()).bind(name.as_str());
+        query.bind(payload.as_str()).execute(self).await.map(drop).map_err(|error| translate(&scene, &error))
     }
 
     async fn complete(&mut self, ledger: &Opened, queue: &Namespace, success: &Settlement) -> Result<()> {

@@ -6,11 +6,11 @@ use tokio_postgres::{Client, Row, Transaction};
 
 use crate::Opened;
 use crate::caller::{Caller, Sealed};
-use crate::postgres::caller::{self, COMPLETE, CallerContext, ClaimColumns, STATEMENT, STEP};
+use crate::postgres::caller::{self, COMPLETE, CallerContext, ClaimColumns, SIGNAL, STATEMENT, STEP};
 use crate::postgres::codec::get;
 use crate::postgres::errors;
 use crate::postgres::session::params;
-use crate::{CallerStep, StepConnection};
+use crate::{CallerSignal, CallerStep, StepConnection};
 
 macro_rules! callers {
     ($($connection:ty),+) => {$(
@@ -19,6 +19,10 @@ macro_rules! callers {
         impl Caller for $connection {
             async fn enqueue(&mut self, ledger: &Opened, jobs: &JobBatch, _: Option<&Definition>) -> Result<Vec<Enqueued>> {
                 enqueue(tokio_postgres::GenericClient::client(self), ledger, jobs).await
+            }
+
+            async fn signal(&mut self, ledger: &Opened, given: &CallerSignal) -> Result<()> {
+                signal(tokio_postgres::GenericClient::client(self), ledger, given).await
             }
 
             async fn complete(&mut self, ledger: &Opened, queue: &Namespace, success: &Settlement) -> Result<()> {
@@ -47,6 +51,14 @@ async fn enqueue(client: &Client, ledger: &Opened, batch: &JobBatch) -> Result<V
     let rows = client.query_typed(STATEMENT, params![queue => TEXT, jobs => TEXT]).await;
     let read = |row: &Row| caller::read((get(row, 0)?, get(row, 1)?, get(row, 2)?, get(row, 3)?));
     rows.map_err(|error| translate(&scene, &error))?.iter().map(read).collect()
+}
+
+async fn signal(client: &Client, ledger: &Opened, given: &CallerSignal) -> Result<()> {
+    let scene = CallerContext::new(ledger, Some(&given.queue))?;
+    let (path, id, name, payload) =
+        (given.queue.to_string(), given.id.as_str(), given.name.as_str(), given.payload.as_str());
+    let sent = client.query_typed(SIGNAL, params![path => TEXT, id => TEXT, name => TEXT, payload => TEXT]).await;
+    sent.map(drop).map_err(|error| translate(&scene, &error))
 }
 
 async fn complete(client: &Client, ledger: &Opened, queue: &Namespace, success: &Settlement) -> Result<()> {

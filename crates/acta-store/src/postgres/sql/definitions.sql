@@ -62,6 +62,9 @@
 \set MAX_BYTES            16777216
 \set MAX_STEPS            10000
 \set MAX_NOTES            30000
+\set MAX_STREAM_BYTES     268435456
+\set EVENTS_CHUNK         0
+\set RESET_CHUNK          2
 \set MAX_TIME             253402128000000
 \set LANE_KEPT_FOR        10000
 \set TURN_INTERVAL        2000
@@ -91,6 +94,7 @@
 \set REPLACED_LANE_LOCK   1633907822
 \set LINK_LOCK            1633907831
 \set SPAWN_LOCK           1633907832
+\set STREAM_LOCK          1633907833
 
 -- The attributes of most jobs of an application, which no SQL rule reads.
 \set ONLY_TYPED           '{"typed": true}'

@@ -7,7 +7,9 @@ use acta_core::interface::{Common, Contents, JobBatch, Openness};
 use acta_core::model::{
     JobSpec, KeyRecord, Lane, LaneNumber, Queue, failure_queue, join_config, sharing, successor_lanes,
 };
-use acta_core::{Definition, Error, Format, Job, JobId, Label, Name, Namespace, QueueConfig, Result, State, Timestamp};
+use acta_core::{
+    Definition, Error, Format, Job, JobId, Json, Label, Name, Namespace, QueueConfig, Result, State, Timestamp,
+};
 
 use super::values::{SqlExecutor, Value, Values, cell, first, number, one, text, unreadable, whole};
 use crate::sqlite::codec::{self, Cell};
@@ -112,6 +114,22 @@ impl Snapshot {
         {
             snapshot.load_row(executor, number(&next, 0)?).await?;
         }
+        Ok(snapshot)
+    }
+
+    /// Loads a job with the names of its steps, which number the entry of a signal that ends its wait.
+    pub(super) async fn for_signal(
+        executor: &mut impl SqlExecutor,
+        path: &Path,
+        queue: &Namespace,
+        id: &JobId,
+    ) -> Result<Self> {
+        let (mut snapshot, _) = Self::open(executor, path, queue).await?;
+        snapshot.common.format.check_admitted(path.display())?;
+        let row = snapshot.load_job(executor, id).await?.row;
+        let names = executor.ask(statement!("step_names"), &[Cell::Integer(row.cast_signed())]).await?;
+        let steps = names.iter().map(|name| Ok((text(name, 0)?.to_owned(), Json::null())));
+        snapshot.contents.steps.insert(row, steps.collect::<Result<_>>()?);
         Ok(snapshot)
     }
 

@@ -25,6 +25,7 @@ impl Snapshot {
         self.save_counts(executor, &mut memory).await?;
         let contents = memory.into_contents();
         let numbers = self.save_lanes(executor, &contents).await?;
+        self.save_signals(executor, &contents).await?;
         // A lane has one head at any time, so a head that has ended is written before its successor.
         let mut jobs: Vec<_> = contents.jobs.into_values().collect();
         jobs.sort_by_key(|job| !job.standing.state.is_final());
@@ -40,6 +41,27 @@ impl Snapshot {
         }
         for key in self.contents.keys.keys().filter(|key| !contents.keys.contains_key(key)) {
             executor.ask(statement!("remove_key"), &[ns, Cell::Text(key.as_str())]).await?;
+        }
+        Ok(())
+    }
+
+    /// For a job whose steps were loaded: the signal that it has got, as a stored one or as an entry, and its history.
+    async fn save_signals(&self, executor: &mut impl SqlExecutor, contents: &Contents) -> Result<()> {
+        for (row, loaded) in &self.contents.steps {
+            let job = Cell::Integer(row.cast_signed());
+            for step in contents.timed_steps(*row).into_iter().skip(loaded.len()) {
+                executor
+                    .ask(statement!("save_step"), &codec::step_cells(*row, &step.name, &step.value, step.times))
+                    .await?;
+            }
+            for (name, payload) in contents.signals.get(row).into_iter().flatten() {
+                let cells = [job, Cell::Text(name.as_str()), Cell::Text(payload.as_str())];
+                executor.ask(statement!("push_signal"), &cells).await?;
+            }
+            for entry in &contents.history {
+                let (at, name) = (Cell::Integer(entry.at.as_millis()), entry.reason.as_deref().unwrap_or_default());
+                executor.ask(statement!("record_signal"), &[Cell::Integer(self.ns), job, at, Cell::Text(name)]).await?;
+            }
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use super::{of_caller, store_of};
 use crate::sqlite::caller::{self, Request, SqlExecutor, Value};
 use crate::sqlite::codec::{self, Cell};
 use crate::sqlite::connection::Statement;
-use crate::{CallerStep, StepConnection};
+use crate::{CallerSignal, CallerStep, StepConnection};
 use crate::{Opened, SqliteStore};
 
 impl SqliteStore {
@@ -33,6 +33,11 @@ impl SqliteStore {
     /// Applies a settlement whose outcome is a success.
     pub fn complete_on(&self, transaction: &Transaction<'_>, queue: &Namespace, success: &Settlement) -> Result<()> {
         self.run_on(transaction, Request::Complete(queue, success)).map(drop)
+    }
+
+    /// Sends a signal in the caller's transaction.
+    pub fn signal_on(&self, transaction: &Transaction<'_>, signal: &CallerSignal) -> Result<()> {
+        self.run_on(transaction, Request::Signal(signal)).map(drop)
     }
 
     fn run_on(&self, transaction: &Transaction<'_>, request: Request<'_>) -> Result<Vec<Enqueued>> {

@@ -13,7 +13,7 @@ use crate::caller::{Caller, Sealed};
 use crate::sqlite::caller::{self, Request, SqlExecutor, Value};
 use crate::sqlite::codec::Cell;
 use crate::sqlite::connection::Statement;
-use crate::{CallerStep, StepConnection};
+use crate::{CallerSignal, CallerStep, StepConnection};
 
 impl Sealed for SqliteConnection {}
 
@@ -25,6 +25,10 @@ impl Caller for SqliteConnection {
         definition: Option<&Definition>,
     ) -> Result<Vec<Enqueued>> {
         run_on(ledger, self, Request::Enqueue(enqueue, definition)).await
+    }
+
+    async fn signal(&mut self, ledger: &Opened, signal: &CallerSignal) -> Result<()> {
+        run_on(ledger, self, Request::Signal(signal)).await.map(drop)
     }
 
     async fn complete(&mut self, ledger: &Opened, queue: &Namespace, success: &Settlement) -> Result<()> {

@@ -49,7 +49,12 @@ fn candidates_of(
     statement: Statement,
     params: impl rusqlite::Params,
 ) -> Result<Vec<(u64, JobState, Identity)>> {
-    let found = rows.session.db.within_budget(statement, params, codec::candidate, payload_bytes)?;
+    let found = rows.session.db.within_budget(
+        statement,
+        params,
+        codec::candidate,
+        (acta_core::model::MAX_BYTES_PER_CALL, payload_bytes),
+    )?;
     for (row, state, identity) in &found {
         rows.session.memory.states.remember(*row, Some(&identity.id), state);
     }

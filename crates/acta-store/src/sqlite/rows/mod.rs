@@ -303,6 +303,11 @@ impl Rows for SqlRows<'_, '_> {
         self.session.db.execute(statement!("save_attribute"), params).map(drop)
     }
 
+    fn save_stream_root(&mut self, row: u64, root: &JobId) -> Result<()> {
+        let params = (row.cast_signed(), "stream", serde_json::json!(root).to_string());
+        self.session.db.execute(statement!("save_attribute"), params).map(drop)
+    }
+
     fn save_keys(&mut self, row: u64, key: &Label, dedup_key: Option<&Label>) -> Result<()> {
         let params = (row.cast_signed(), key.as_str(), dedup_key.map(Label::as_str));
         self.session.db.execute(statement!("save_job_keys"), params).map(drop)

@@ -2,12 +2,12 @@
 
 use acta_core::interface::Enqueued;
 use acta_core::model::JobSpec;
-use acta_core::{Error, Result};
+use acta_core::{Error, JobId, Result};
 use acta_store::Opened;
 use rusqlite::Transaction;
 use serde::Serialize;
 
-use super::{Call, Wake, database_of, only, success_of};
+use super::{Call, Wake, database_of, only, signal_of, success_of};
 use crate::context::Context;
 use crate::enqueue::job::Job;
 use crate::enqueue::prepare::{Prepared, new_jobs};
@@ -34,6 +34,23 @@ impl Ledger {
         jobs: impl IntoIterator<Item = &'j J>,
     ) -> Result<(Vec<Enqueued>, Wake)> {
         self.blocking_add_in::<J>(transaction, new_jobs(&self.stack, jobs)?)
+    }
+
+    /// Sends a [signal](Ledger::signal) in an open transaction on the ledger's SQLite file. `job` is a queue and a job's id.
+    ///
+    /// # Errors
+    /// Fails if the queue has no such job, or if that has finished. An error leaves the transaction unchanged.
+    pub fn blocking_signal_in(
+        &self,
+        transaction: &Transaction<'_>,
+        job: (&str, &JobId),
+        name: &str,
+        payload: &impl Serialize,
+    ) -> Result<Wake> {
+        let (signal, wake) = signal_of(self, job, name, payload)?;
+        #[allow(irrefutable_let_patterns, reason = "other features add variants")]
+        let Opened::Sqlite(store) = &wake.ledger else { return Err(Opened::is_elsewhere("SQLite")) };
+        store.signal_on(transaction, &signal).map(|()| wake)
     }
 
     /// Completes a handler's job in an open transaction on the ledger's SQLite file, so that the job succeeds if and

@@ -7,8 +7,8 @@ mod waiting;
 
 use acta_core::interface::{Claimant, Enqueued, JobBatch, Outcome, Settlement};
 use acta_core::model::JobSpec;
-use acta_core::{Definition, Error, Json, Namespace, Result};
-use acta_store::Opened;
+use acta_core::{Definition, Error, JobId, Json, Namespace, Result};
+use acta_store::{CallerSignal, Opened};
 use serde::Serialize;
 
 use super::job::{Job, definition_of, namespace_of};
@@ -65,6 +65,18 @@ impl<'l> Call<'l> {
     }
 }
 
+/// A validated signal, and what announces it.
+fn signal_of(
+    ledger: &Ledger,
+    (queue, id): (&str, &JobId),
+    name: &str,
+    payload: &impl Serialize,
+) -> Result<(CallerSignal, Wake)> {
+    let (queue, (name, payload)) = (queue.parse::<Namespace>()?, ledger.encryption().signal(id, name, payload)?);
+    let wake = Wake { ledger: database_of(ledger)?.clone(), namespace: queue.clone() };
+    Ok((CallerSignal { queue, id: id.clone(), name, payload }, wake))
+}
+
 pub(crate) fn database_of(ledger: &Ledger) -> Result<&Opened> {
     let ledger = ledger.opened()?;
     #[cfg(feature = "file")]
@@ -79,6 +91,7 @@ pub(crate) fn database_of(ledger: &Ledger) -> Result<&Opened> {
 /// Builds the settlement that marks a handler's job as succeeded.
 fn success_of(context: &Context, output: &impl Serialize) -> Result<Settlement> {
     context.check_children_seen()?;
+    context.check_events_written()?;
     let text = serde_json::to_string(output).map_err(|error| unwritable("output", &error))?;
     let mut outcome = Outcome::Succeeded((text != "null").then(|| Json::new(text)).transpose()?);
     context.encryption().encrypt_output(context.id(), &mut outcome)?;

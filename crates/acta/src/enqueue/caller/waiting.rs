@@ -2,11 +2,11 @@
 
 use acta_core::interface::Enqueued;
 use acta_core::model::JobSpec;
-use acta_core::{Error, Result};
+use acta_core::{Error, JobId, Result};
 use acta_store::{Caller, Opened};
 use serde::Serialize;
 
-use super::{Call, Wake, database_of, only, success_of};
+use super::{Call, Wake, database_of, only, signal_of, success_of};
 use crate::context::Context;
 use crate::enqueue::job::Job;
 use crate::enqueue::prepare::{Prepared, new_jobs};
@@ -42,6 +42,22 @@ impl Ledger {
         self.add_in::<J, C>(caller, new_jobs(&self.stack, jobs)?).await
     }
 
+    /// Sends a [signal](Ledger::signal) when the caller's open transaction commits. `job` is a queue and a job's id, and
+    /// `caller` is as for [`Ledger::enqueue_in`]. On PostgreSQL, the job is locked only at the commit.
+    ///
+    /// # Errors
+    /// Fails if the queue has no such job, or if that has finished.
+    pub async fn signal_in<C: Caller>(
+        &self,
+        caller: &mut C,
+        job: (&str, &JobId),
+        name: &str,
+        payload: &impl Serialize,
+    ) -> Result<Wake> {
+        let (signal, wake) = signal_of(self, job, name, payload)?;
+        caller.signal(&wake.ledger, &signal).await.map(|()| wake)
+    }
+
     /// Completes a handler's job in the caller's open transaction, so the job succeeds if and only if that commits.
     ///
     /// Call it last, commit, and return `Ok` from the handler; the job keeps `output` whatever the handler returns.
@@ -57,6 +73,9 @@ impl Ledger {
         context: &Context,
         output: impl Serialize,
     ) -> Result<()> {
+        if self.store().is_parallel() {
+            context.flush_stream().await.map_err(|error| Error::conflict(error.message().unwrap_or_default()))?;
+        }
         let ((queue, signal), success) = (context.parts(), success_of(context, &output)?);
         caller.complete(database_of(self)?, queue, &success).await?;
         signal.complete(success.outcome);

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 
-use acta_core::interface::JobQuery;
+use acta_core::interface::{ChunkQuery, JobQuery, LifeParts, StreamOf};
 use acta_core::model::search::{Hit, Search};
+use acta_core::model::stream::{ChunkKind, EventList};
 use acta_core::value::envelope::is_encrypted;
 use acta_core::{JobId, Json, Result, StoreExt as _};
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -101,7 +102,9 @@ impl Finder<'_> {
     /// Searches what is stored beside the job.
     async fn look_beside(&mut self, job: &JobView) -> Result<()> {
         let (store, id) = (self.jobs.ledger.store(), self.id);
-        for entry in store.history(id.clone()).await? {
+        let history = store.history(id.clone()).await?;
+        let was_signalled = history.iter().any(|entry| entry.event == acta_core::model::EventKind::Signalled);
+        for entry in history {
             self.text("history", entry.reason.as_deref());
             let previous = entry.previous_payload();
             self.json("previousPayload", previous.as_ref());
@@ -124,6 +127,41 @@ impl Finder<'_> {
         if has_run && !self.is_done() {
             self.text("log", Some(&store.read_log(id.clone(), 0).await?));
         }
+        if was_signalled {
+            for signal in store.life(id.clone(), LifeParts::Signals).await?.signals {
+                self.json(&format!("signal {}", signal.name), Some(&signal.payload));
+            }
+        }
+        match job.job.identity.stream_root().filter(|_| !self.is_done()) {
+            Some(root) => {
+                self.look_in_stream(StreamOf { root: root.clone(), job: Some((job.job.row, id.clone())) }).await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// A name may be spread over several tokens, so the texts of each step and name are also searched as one.
+    async fn look_in_stream(&mut self, stream: StreamOf) -> Result<()> {
+        let (ledger, mut texts, mut passed) = (&self.jobs.ledger, HashMap::<_, String>::new(), 0);
+        loop {
+            let chunks = ledger.store().read_stream(stream.clone(), ChunkQuery::After(passed)).await?;
+            let Some(last) = chunks.last() else { break };
+            passed = last.number;
+            for chunk in chunks.into_iter().map(|stored| stored.chunk).filter(|chunk| chunk.kind == ChunkKind::Events) {
+                let Ok(EventList::<Vec<Json>> { stream: name, values }) = serde_json::from_str(&chunk.body) else {
+                    continue;
+                };
+                let text = texts.entry((chunk.step, name)).or_default();
+                for value in values {
+                    self.json("stream", Some(&value));
+                    let plain = ledger.encryption().decrypt(&value).ok();
+                    text.extend(plain.and_then(|plain| serde_json::from_str::<String>(plain.as_str()).ok()));
+                }
+            }
+        }
+        for text in texts.values() {
+            self.text("stream", Some(text));
+        }
         Ok(())
     }
 }
@@ -131,8 +169,8 @@ impl Finder<'_> {
 impl Jobs {
     /// Selects the finished jobs that match a query, for erasing them. This changes nothing.
     ///
-    /// A search here also covers a job's lane, metadata, history, previous payloads, steps, file names and log. A job
-    /// that has the text only inside a longer word or number is selected only `with_partial`.
+    /// A search here also covers a job's lane, metadata, history, previous payloads, steps, signals, stream, file names and
+    /// log. A job that has the text only inside a longer word or number is selected only `with_partial`.
     pub async fn select_to_erase(&self, mut query: JobQuery, with_partial: bool) -> Result<Erasure> {
         query.check_for_action()?;
         query.check()?;

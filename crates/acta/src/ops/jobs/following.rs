@@ -2,13 +2,14 @@
 //!
 //! One task for each queue reads all its followed jobs together. It does so when the store tells of a change, and also
 //! polls, because a job can change in any process. A settle through this process's [`Claims`](crate::ops::Claims) wakes
-//! the followers directly.
+//! the followers directly. The readers of streams have one such task for all queues.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use acta_core::interface::{JobQuery, Settlement};
+use acta_core::interface::{JobQuery, Settlement, StreamOf};
+use acta_core::model::stream;
 use acta_core::{Job, JobId, Namespace, Result};
 use acta_store::health::Health;
 use futures_util::FutureExt as _;
@@ -55,7 +56,8 @@ impl Following {
         let mut health = Health::new(format!("following {}", self.id));
         while !self.has_ended {
             if let Some((queue, row, version)) = self.seen.clone() {
-                let _ = self.ledger.followers().add(&self.ledger, queue, (row, self.id.clone()), version).await;
+                let _ =
+                    self.ledger.followers().add(&self.ledger, queue, Subject::Job(row, self.id.clone()), version).await;
             }
             let job = match self.ledger.jobs().get(&self.id).await {
                 Err(error) if error.is_permanent() || !error.is_unavailable() => return Err(error),
@@ -88,9 +90,25 @@ fn version_of(Job { standing: job_state, detail, .. }: &Job) -> String {
     crate::internal::sha256(parts.to_string())[..16].into()
 }
 
+/// What a follower follows.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Subject {
+    Job(u64, JobId),
+    /// Its version is its last number.
+    Stream(StreamOf),
+}
+
+impl Subject {
+    fn id(&self) -> &JobId {
+        match self {
+            Self::Job(_, id) => id,
+            Self::Stream(stream) => stream.id(),
+        }
+    }
+}
+
 pub(crate) struct Follower {
-    row: u64,
-    id: JobId,
+    subject: Subject,
     version: String,
     since: Instant,
     /// Dropping it wakes the follower.
@@ -113,14 +131,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Followers {
-    /// Resolves when the job may no longer have this version.
-    fn add(
-        &self,
-        ledger: &Ledger,
-        queue: Namespace,
-        (row, id): (u64, JobId),
-        version: String,
-    ) -> oneshot::Receiver<()> {
+    /// Resolves when the job's state, attempts or progress may have changed.
+    pub(crate) fn add_for_job(&self, ledger: &Ledger, job: &JobView) -> oneshot::Receiver<()> {
+        self.add(ledger, job.namespace.clone(), Subject::Job(job.job.row, job.id().clone()), job.version())
+    }
+
+    /// Resolves when the stream may have a number beyond this one.
+    pub(crate) fn add_for_stream(&self, ledger: &Ledger, stream: StreamOf, number: u64) -> oneshot::Receiver<()> {
+        self.add(ledger, stream::channel(), Subject::Stream(stream), number.to_string())
+    }
+
+    /// Resolves when the subject may no longer have this version.
+    fn add(&self, ledger: &Ledger, queue: Namespace, subject: Subject, version: String) -> oneshot::Receiver<()> {
         let ((waker, woken), mut queues) = (oneshot::channel(), lock(&self.0));
         let audience = queues.get(&queue).and_then(Weak::upgrade).unwrap_or_else(|| {
             queues.retain(|_, audience| audience.strong_count() > 0);
@@ -129,16 +151,25 @@ impl Followers {
             tokio::spawn(watch(ledger.clone(), queue, Arc::clone(&audience)));
             audience
         });
-        lock(&audience.followers).push(Follower { row, id, version, since: Instant::now(), waker });
+        lock(&audience.followers).push(Follower { subject, version, since: Instant::now(), waker });
         audience.joined.notify_one();
         woken
     }
 
     /// Takes the followers of jobs that are about to be settled. They wake when the result is dropped.
     pub(crate) fn take(&self, queue: &Namespace, settlements: &[Settlement]) -> Vec<Follower> {
+        self.extract(queue, settlements.iter().map(|settlement| &settlement.id))
+    }
+
+    /// Wakes those who read the streams of these jobs, or of their families.
+    pub(crate) fn wake_readers(&self, ids: [&JobId; 2]) {
+        self.extract(&stream::channel(), ids);
+    }
+
+    fn extract<'i>(&self, queue: &Namespace, ids: impl IntoIterator<Item = &'i JobId>) -> Vec<Follower> {
         let Some(audience) = lock(&self.0).get(queue).and_then(Weak::upgrade) else { return Vec::new() };
-        let ids: HashSet<_> = settlements.iter().map(|settlement| &settlement.id).collect();
-        lock(&audience.followers).extract_if(.., |follower| ids.contains(&follower.id)).collect()
+        let ids: HashSet<_> = ids.into_iter().collect();
+        lock(&audience.followers).extract_if(.., |follower| ids.contains(follower.subject.id())).collect()
     }
 }
 
@@ -151,13 +182,14 @@ async fn watch(ledger: Ledger, queue: Namespace, audience: Arc<Audience>) {
         // This read serves those who have joined so far.
         audience.joined.notified().now_or_never();
         let began = Instant::now();
-        let rows: Vec<_> = lock(&audience.followers).iter().map(|follower| follower.row).collect();
-        if rows.is_empty() {
+        let subjects: HashSet<_> = lock(&audience.followers).iter().map(|follower| follower.subject.clone()).collect();
+        if subjects.is_empty() {
             return;
         }
+        let rows = subjects.iter().filter_map(|subject| subject.id().row()).collect();
         // Before the read, so that no change falls between the two.
-        let seen = store.followed(queue.clone(), rows.clone(), None).await.unwrap_or_default();
-        let versions = health.observe(versions(&ledger, &queue, rows).await);
+        let seen = store.followed(queue.clone(), rows, None).await.unwrap_or_default();
+        let versions = health.observe(versions(&ledger, &queue, subjects).await);
         if versions.is_none() {
             // All followers wake after this pause, and each gets the error from its own read.
             sleep(LONG_PAUSE).await;
@@ -176,25 +208,34 @@ async fn watch(ledger: Ledger, queue: Namespace, audience: Arc<Audience>) {
 
 impl Audience {
     /// Takes the `versions` of a read. Returns how long the latest of the remaining followers has waited.
-    fn wake_changed(&self, read_at: Instant, versions: &HashMap<u64, String>) -> Option<Duration> {
+    fn wake_changed(&self, read_at: Instant, versions: &HashMap<Subject, String>) -> Option<Duration> {
         let mut followers = lock(&self.followers);
         followers.retain(|follower| {
-            let is_same = follower.since > read_at || versions.get(&follower.row) == Some(&follower.version);
+            let is_same = follower.since > read_at || versions.get(&follower.subject) == Some(&follower.version);
             is_same && !follower.waker.is_closed()
         });
         followers.last().map(|latest| latest.since.elapsed())
     }
 }
 
-async fn versions(ledger: &Ledger, queue: &Namespace, mut rows: Vec<u64>) -> Result<HashMap<u64, String>> {
+async fn versions(ledger: &Ledger, queue: &Namespace, subjects: HashSet<Subject>) -> Result<HashMap<Subject, String>> {
+    let (mut rows, mut streams, mut versions) = (Vec::new(), Vec::new(), HashMap::new());
+    for subject in subjects {
+        match subject {
+            Subject::Job(row, _) => rows.push(row),
+            Subject::Stream(stream) => streams.push(stream),
+        }
+    }
+    if !streams.is_empty() {
+        let ends = ledger.store().stream_ends(streams.clone()).await?;
+        versions.extend(streams.into_iter().map(Subject::Stream).zip(ends.iter().map(u64::to_string)));
+    }
     rows.sort_unstable();
-    rows.dedup();
-    let mut versions = HashMap::new();
     for rows in rows.chunks(BATCH) {
         let mut query = JobQuery::new().queue(queue).without_payloads();
         query.rows = rows.to_vec();
         let note = |job: JobView| {
-            versions.insert(job.job.row, version_of(&job.job));
+            versions.insert(Subject::Job(job.job.row, job.id().clone()), version_of(&job.job));
             Ok(())
         };
         if let Some(unreadable) = ledger.jobs().for_each(query, note).await?.pop() {

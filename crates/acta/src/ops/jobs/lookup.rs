@@ -32,6 +32,18 @@ impl Jobs {
         }
     }
 
+    /// The id of the job in this queue that has this id, or else this key.
+    pub(crate) async fn id_in(&self, queue: &Namespace, id_or_key: &str) -> Result<JobId> {
+        if let Ok(id) = JobId::new(id_or_key)
+            && self.by_ids(&[&id], false).await?.get(&id).is_some_and(|job| job.namespace == *queue)
+        {
+            return Ok(id);
+        }
+        let query = JobQuery::new().queue(queue);
+        let found = if may_be_key(id_or_key) { self.only_with_key(id_or_key, query, |_| true).await? } else { None };
+        found.map(|job| job.id().clone()).ok_or_else(|| Error::not_found("job", id_or_key))
+    }
+
     /// The one visible job of `query` that has this key.
     async fn only_with_key(
         &self,

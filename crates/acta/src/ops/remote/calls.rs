@@ -15,6 +15,7 @@ use super::Performer;
 use super::declare::calls;
 use crate::access::grants::Scope;
 use crate::ops::claims::workers::Troubles;
+use crate::ops::streams::events::{StreamEvent, StreamPage};
 use crate::ops::{AddOutcome, Added, Author, BulkOutcome, CallerOps, ClaimRequest, EmptyDetails, JobAction};
 use crate::{Schedule, ScheduleStatus};
 
@@ -54,6 +55,8 @@ calls! {
         Troubles: troubles(only: Option<Namespace>) -> Troubles;
         KeyHolder: key_holder(queue: Namespace, key: Label) -> Option<JobId>;
         ReportDeaths: report_deaths(dead: Vec<HolderId>) -> usize;
+        Emit: emit(queue: Namespace, id: JobId, claimant: Claimant, batch: StreamBatch) -> Marks;
+        ReadFeed: read_feed(id: JobId, after: Option<String>, with_children: bool, waits: bool) -> StreamPage;
     }
 
     // Reads of the store. If there is a `where` check, the server runs it and calls its own store. Otherwise `CallerOps`
@@ -163,6 +166,7 @@ impl Call {
             | Self::Settle { .. }
             | Self::Report { .. }
             | Self::AppendLog { .. }
+            | Self::Emit { .. }
             | Self::KeepWorkerNames { .. }
             | Self::Register { .. }
             | Self::Outline { .. }
@@ -195,7 +199,8 @@ impl Request {
 
     /// Whether the request can be dropped at any point, as it makes at most one write. A claim has an idempotency key.
     pub fn is_atomic(&self) -> bool {
-        self.call.is_of_worker_loop() || matches!(self.call, Call::Report { .. } | Call::AppendLog { .. })
+        self.call.is_of_worker_loop()
+            || matches!(self.call, Call::Report { .. } | Call::AppendLog { .. } | Call::Emit { .. })
     }
 
     /// The worker for which the request claims jobs, if it names one.
@@ -205,7 +210,7 @@ impl Request {
 
     /// Whether the request is a long poll.
     pub fn waits(&self) -> bool {
-        matches!(self.call, Call::Changed { .. })
+        matches!(self.call, Call::Changed { .. } | Call::ReadFeed { waits: true, .. })
     }
 }
 
@@ -241,10 +246,15 @@ wire_structs! {
     AddOutcome { items, warnings }
     Added { id, created, state, payload_differs, replaced, skipped }
     BulkOutcome { changed, refused, refusals }
+    StreamPage { items, next, ended }
 }
 
 wire_enums! {
     JobAction { Operate(action), Amend(amendment) }
     UploadStep { Begin(name), Chunk(nth), Finish(size, sha256), Discard, Attach(job, claimant) }
     ScheduleChange { Trigger, Pause, Resume, Remove }
+    StreamEvent {
+        Data { cursor, job, step, stream, number, value }, Reset { cursor, job, step, from }, Progress { cursor, job, text },
+        State { cursor, job, state }, End { cursor, job, state, output, error },
+    }
 }

@@ -13,6 +13,7 @@ use acta_core::snapshot::MemoryStore;
 use acta_core::{Item, ManualClock, Seeded, Store};
 use acta_store::SqliteStore;
 use acta_store::sqlite::{Options, Synchronous};
+use acta_testkit::fixture::{Fixture, Provider};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -98,6 +99,13 @@ pub(crate) fn sqlite<F: Future<Output = ()>>(scenario: impl FnOnce(Bench) -> F) 
     runtime.block_on(with_timeout(scenario(Bench::over(clock, Arc::new(store)))));
 }
 
+/// Runs a scenario on another provider, on two threads.
+pub(crate) fn on<F: Future<Output = ()>>(provider: Provider, scenario: impl FnOnce(Bench) -> F) {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let fixture = Fixture::open(provider);
+    runtime.block_on(with_timeout(scenario(Bench::over(Arc::clone(&fixture.clock), Arc::clone(&fixture.store)))));
+}
+
 /// Generates one test per scenario and store.
 macro_rules! on_every_store {
     ($($scenario:ident),* $(,)?) => {
@@ -111,6 +119,26 @@ macro_rules! on_every_store {
             $(#[test]
             fn $scenario() {
                 crate::common::sqlite(super::$scenario);
+            })*
+        }
+    };
+}
+
+/// Like `on_every_store`, for what each provider implements by itself.
+macro_rules! on_every_provider {
+    ($($scenario:ident),* $(,)?) => {
+        on_every_store!($($scenario),*);
+        mod files {
+            $(#[test]
+            fn $scenario() {
+                crate::common::on(crate::promises::on_files, super::$scenario);
+            })*
+        }
+        mod postgres {
+            $(#[test]
+            #[ignore = "needs PostgreSQL"]
+            fn $scenario() {
+                crate::common::on(crate::promises::on_postgres, super::$scenario);
             })*
         }
     };

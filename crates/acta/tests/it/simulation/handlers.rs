@@ -186,11 +186,21 @@ impl Application {
         }
         match task.act {
             Act::SaveSteps => {
-                context.step("first", async || Ok(1)).await?;
+                context.emit("begin").await?;
+                let answer = async || {
+                    for token in ["a", "b", "c"] {
+                        context.emit(token).await?;
+                        sleep(Duration::from_secs(1)).await;
+                    }
+                    Ok(1)
+                };
+                context.step("first", answer).await?;
+                context.emit("end").await?;
                 context.progress("half").await?;
             }
             Act::Sleep => {
                 for name in ["a", "b", "c"] {
+                    context.emit(name).await?;
                     context.named(name).sleep(Duration::from_secs(10)).await?;
                 }
             }

@@ -229,7 +229,7 @@ impl World {
 
     pub(super) fn run(mut self, faulty_s: i64) -> Vec<String> {
         self.configure();
-        let mut has_work = true;
+        let (mut has_work, mut readers) = (true, super::streams::Readers::new());
         for second in 0.. {
             self.supervise(second, second < faulty_s);
             if second < faulty_s {
@@ -247,6 +247,7 @@ impl World {
                 }
             }
             self.operate(second, faulty_s);
+            self.follow_streams(&mut readers, false);
             for _ in 0..1_000 / STEP_MS {
                 self.fixture.clock.advance_ms(STEP_MS);
                 let nap = if has_work { NAPS.0 } else { NAPS.1 };
@@ -262,6 +263,7 @@ impl World {
             }
         }
         self.judge();
+        self.follow_streams(&mut readers, true);
         std::mem::take(&mut self.journal.lock().unwrap().story)
     }
 

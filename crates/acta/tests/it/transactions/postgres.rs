@@ -68,6 +68,10 @@ impl Shop for Sqlx {
         ledger.complete_in(&mut **self.transaction(), context, "shipped").await
     }
 
+    async fn signal(&mut self, ledger: &Ledger, id: &acta::JobId, number: u32) -> Result<Wake> {
+        ledger.signal_in(&mut **self.transaction(), ("orders", id), "say", &number).await
+    }
+
     async fn step(&mut self, context: &Context, name: &str, order: u32, result: StepResult) -> StepResult {
         let insert = sqlx::query("INSERT INTO orders (number) VALUES ($1)").bind(order.cast_signed());
         context.step_in(&mut **self.transaction(), name, async |db| insert.execute(db).await.map(|_| result)?).await
@@ -133,6 +137,10 @@ impl Shop for Tokio {
 
     async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()> {
         ledger.complete_in(&mut self.client, context, "shipped").await
+    }
+
+    async fn signal(&mut self, ledger: &Ledger, id: &acta::JobId, number: u32) -> Result<Wake> {
+        ledger.signal_in(&mut self.client, ("orders", id), "say", &number).await
     }
 
     async fn step(&mut self, context: &Context, name: &str, order: u32, result: StepResult) -> StepResult {

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::path::PathBuf;
 
-use acta::{Context, Enqueued, Job, Ledger, Prepared, Result, Wake};
+use acta::{Context, Enqueued, Job, JobId, Ledger, Prepared, Result, Wake};
 use acta_testkit::postgres::{Database, Server};
 use tempfile::TempDir;
 
@@ -55,6 +55,7 @@ pub(crate) trait Shop: Sized {
     async fn enqueue_many(&mut self, ledger: &Ledger, jobs: &[Ship]) -> Result<(Vec<Enqueued>, Wake)>;
     async fn enqueue_prepared(&mut self, job: Prepared<'_, Ship>) -> Result<(Enqueued, Wake)>;
     async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()>;
+    async fn signal(&mut self, ledger: &Ledger, id: &JobId, number: u32) -> Result<Wake>;
     /// Runs a step that inserts an order and then returns `result`.
     async fn step(&mut self, context: &Context, name: &str, order: u32, result: StepResult) -> StepResult;
 }

@@ -67,6 +67,10 @@ impl Shop for Sqlx {
         ledger.complete_in(&mut **self.transaction(), context, "shipped").await
     }
 
+    async fn signal(&mut self, ledger: &Ledger, id: &acta::JobId, number: u32) -> Result<Wake> {
+        ledger.signal_in(&mut **self.transaction(), ("orders", id), "say", &number).await
+    }
+
     async fn step(&mut self, context: &Context, name: &str, order: u32, result: StepResult) -> StepResult {
         let insert = sqlx::query("INSERT INTO orders (number) VALUES (?)").bind(order);
         context.step_in(&mut **self.transaction(), name, async |db| insert.execute(db).await.map(|_| result)?).await
@@ -121,6 +125,10 @@ impl Shop for Rusqlite {
 
     async fn complete(&mut self, ledger: &Ledger, context: &Context) -> Result<()> {
         ledger.blocking_complete_in(self.open.as_ref().unwrap(), context, "shipped")
+    }
+
+    async fn signal(&mut self, ledger: &Ledger, id: &acta::JobId, number: u32) -> Result<Wake> {
+        ledger.blocking_signal_in(self.open.as_ref().unwrap(), ("orders", id), "say", &number)
     }
 
     async fn step(&mut self, context: &Context, name: &str, order: u32, result: StepResult) -> StepResult {

@@ -36,6 +36,7 @@ mod sessions;
 mod sharing;
 mod shortages;
 mod silence;
+mod streams;
 mod survival;
 mod suspensions;
 mod test_clock;

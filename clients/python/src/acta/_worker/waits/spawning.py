@@ -71,6 +71,7 @@ class Spawn(StepCall):
 
     async def _run_once(self) -> Any:
         self._history.note_news()
+        await self._flush_stream()
         if failed := await self._to_the_end(self._add):
             return failed
         self._attempt.failure_log.has_saved_step = True

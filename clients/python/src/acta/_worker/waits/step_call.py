@@ -12,7 +12,7 @@ from ..._model.errors import ActaError, Cancelled, FinalFailure
 from ..._runtime.clock import monotonic
 from ..._runtime.stages import complete
 from ..attempt import Attempt
-from . import commits, races, saved_errors, steps
+from . import commits, emitting, races, saved_errors, steps
 from .history import AWAITED_NOTE_PREFIX, AWAITED_PREFIX, FAILED_PREFIX, UNDONE_PREFIX, Scope, Slot, short
 from .late_calls import Lateness
 from .open_name import OpenName
@@ -136,6 +136,7 @@ class StepCall(ABC):
                 self._add_unsaved(saved, outcome.error, self._is_spent or any(each.is_spent for each in inner))
                 return outcome
             self._attempt.unsaved.keep_signals(self._slot.id)
+            await self._begin_events()
         if outcome is not GOES_ASYNC:
             await self._keep_place()
         return outcome
@@ -156,6 +157,8 @@ class StepCall(ABC):
     async def _begin(self) -> None:
         attempt, scope = self._attempt, self._scope
         self._history.begin(self._key, scope)
+        if attempt.stream:
+            emitting.note_call(attempt, scope, f"step:{scope.counts.get((self._name,), 0) + 1}:{self._name}")
         self._called_at, self._lateness = monotonic(), attempt.late_calls.lateness(scope, self._history)
         self._enter_race()
         await self._check_start()
@@ -246,7 +249,17 @@ class StepCall(ABC):
         if self._slot.tries and self._options.max_attempts:
             await Retry(self._attempt, self._slot, self._options, None).wait(self.is_async)
         self._history.note_news(self._slot.id)
+        await self._begin_events()
         self._began = monotonic()
+
+    async def _begin_events(self) -> None:
+        """Before each try."""
+        if emitting.begin_try(self._attempt, self._scope, self._slot.id):
+            await self._flush_stream()
+
+    async def _flush_stream(self) -> None:
+        if self._attempt.stream and not self._attempt.stream.is_flushed:
+            await self._guarded(self._request(self._attempt.flush_stream))
 
     async def _check_rollbacks(self) -> None:
         watched = self._history.watched

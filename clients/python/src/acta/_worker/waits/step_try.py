@@ -95,6 +95,8 @@ class Try:
             late.__cause__ = result.error if isinstance(result, Failed) else None
             self.span.end(late)
             return Failed(late)
+        if self._attempt.stream and not isinstance(result, Failed):
+            self._attempt.stream.leave_path(self._id)
         return result
 
     async def end_branches(self, is_async: bool) -> None:

@@ -192,6 +192,7 @@ class TransactionalStep(StepCall):
             await self._request(commits.confirm_within, attempt, step)
         if attempt.unsaved.notes or attempt.unsaved.due_signal_calls([]):
             await self._request(steps.save_unsaved, attempt, self._scope, [])
+        await self._flush_stream()
         transaction = await self._execute(record.save(stored))
         if self._slot.is_undone:
             await self._save_note(UNDONE_PREFIX + step, True)

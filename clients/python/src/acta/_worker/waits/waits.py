@@ -31,7 +31,7 @@ from ..._model.workflow import ChildCounts
 from ..._runtime.clock import monotonic
 from ..._runtime.threads import current_runner
 from ..attempt import Attempt
-from . import commits, misuse, races, steps
+from . import commits, emitting, misuse, races, steps
 from .family import Children
 from .history import CANCELLED_PREFIX, LOST_PREFIX, SEEN_PREFIX, short
 from .unsaved import SignalCall, StepFailure
@@ -124,6 +124,7 @@ class Wait(ABC, Generic[T]):
             if self._history.is_parallel(self.scope, self._identity, self._caller):
                 raise self.name_clash()
             self._history.begin(self.key, self.scope)
+            emitting.note_call(self._attempt, self.scope, self.known_as)
         try:
             yield
         except Suspend:

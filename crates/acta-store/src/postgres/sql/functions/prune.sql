@@ -30,6 +30,7 @@ BEGIN
     IF 'others' = ANY (used) THEN
         DELETE FROM acta.signals g WHERE g.job = ANY (of_jobs);
         DELETE FROM acta.logs l WHERE l.job = ANY (of_jobs);
+        DELETE FROM acta.streams t WHERE t.job = ANY (of_jobs);
         DELETE FROM acta.foreign_members m WHERE m.job = ANY (of_jobs);
         -- A purge deletes them, a few chunks at a time.
         UPDATE acta.attachments a SET job = NULL, expires_at = 0 WHERE a.job = ANY (of_jobs);
@@ -56,6 +57,7 @@ BEGIN
         CASE WHEN EXISTS (SELECT FROM acta.steps WHERE job BETWEEN low AND high) THEN 'steps' END,
         CASE WHEN EXISTS (SELECT FROM acta.signals WHERE job BETWEEN low AND high)
                OR EXISTS (SELECT FROM acta.logs WHERE job BETWEEN low AND high)
+               OR EXISTS (SELECT FROM acta.streams WHERE job BETWEEN low AND high)
                OR EXISTS (SELECT FROM acta.foreign_members WHERE job BETWEEN low AND high)
                OR EXISTS (SELECT FROM acta.attachments WHERE job BETWEEN low AND high) THEN 'others' END], NULL);
 END $$;

@@ -152,6 +152,10 @@ SELECT acta._due_queues($1, $2, $3)
 -- name: purge
 SELECT bool_or(has_more) FROM (VALUES (acta._purge($1)), (acta._purge_files($2, $3))) p (has_more)
 
+-- name: signal
+-- In a caller's transaction.
+SELECT acta.signal($1, $2, $3, $4::text::json)
+
 -- name: complete
 -- In a caller's transaction. A refusal is a result and not an error, so that it does not abort the transaction.
 SELECT fault, state, fence, holder

@@ -88,6 +88,9 @@ LIMIT ?3
 -- name: push_signal
 INSERT INTO acta_signals (job, name, payload) VALUES (?1, ?2, ?3)
 
+-- name: record_signal
+INSERT INTO acta_events (ns, job, at, kind, reason) VALUES (?1, ?2, ?3, 'signalled', ?4)
+
 -- name: record
 INSERT INTO acta_events (ns, job, at, kind, lane, fence, actor, reason, run_at, exception, claimed_at, was_due_at)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)

@@ -51,6 +51,9 @@ DELETE FROM acta_foreign WHERE job IN (SELECT value FROM json_each(?1))
 -- name: prune_logs
 DELETE FROM acta_logs WHERE job IN (SELECT value FROM json_each(?1))
 
+-- name: prune_streams
+DELETE FROM acta_streams WHERE job IN (SELECT value FROM json_each(?1))
+
 -- name: mark_deleted
 UPDATE acta_namespaces SET path = '/' || ns WHERE ns = ?1
 

@@ -1,0 +1,154 @@
+"""What a run has yet to send to its job's stream. The ledger's `loops::stream` has the same logic.
+
+Code outside steps runs again in a replay, and so does the code of a step around the calls inside it. A *mark* ties its
+events to the next call. A later run holds its events back until it has passed the last mark, and drops those that a
+mark covers.
+"""
+
+import threading
+from collections import defaultdict, deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Any, NamedTuple
+
+# A handler waits once this much is unsent, and a batch takes no more.
+_BUFFER_BYTES = 512 << 10
+# What an event counts besides its value. With it, a full batch has fewer events than the server allows.
+_EVENT_BYTES = 64
+
+Batch = dict[str, Any]
+Marks = dict[str, list[str]]
+
+
+class Event(NamedTuple):
+    stream: str | None
+    value: Any
+    size: int
+
+
+@dataclass(slots=True)
+class _Scope:
+    """The handler itself, or the current try of a step."""
+
+    # The keys of the marks that it has yet to pass.
+    ahead: list[str] = field(default_factory=list)
+    passed: int = 0
+    # Its events since it passed a mark, while more are ahead.
+    held: list[Event] = field(default_factory=list)
+    # Whether it has sent events since its last mark.
+    needs_mark: bool = False
+    # Whether another try would have anything to make void, or marks to pass.
+    is_used: bool = False
+    has_marks: bool = False
+
+
+class Outgoing:
+    """Threads may share it. A step is named by its id, and the handler itself by the empty text.
+
+    For a job that has a stream already, call `flush` before anything else.
+    """
+
+    def __init__(self, has_stream: bool) -> None:
+        self.event_numbers = count(1)
+        # Held while a background thread is sending, or about to.
+        self.has_sender = threading.Lock()
+        self._scopes: defaultdict[str, _Scope] = defaultdict(_Scope)
+        self._unsent: deque[Batch] = deque()
+        self._sizes: deque[int] = deque()
+        # The number of the latest batch, and of the last one that the ledger has.
+        self._latest = self._written = 0
+        self._lock = threading.Lock()
+        # Held during a write. The batch stays until the ledger has answered.
+        self._writing = threading.Lock()
+        self._unanswered: Batch | None = None
+        if has_stream:
+            self._begin_batch()
+
+    @property
+    def is_flushed(self) -> bool:
+        return self._written == self._latest
+
+    def emit(self, within: list[str], event: Event) -> bool:
+        """Note an event inside these steps, outermost first. Returns whether the buffer is full."""
+        step = within[-1] if within else ""
+        with self._lock:
+            for each in within:
+                self._scopes[each].is_used = True
+            if self._scopes[step].ahead:
+                self._scopes[step].held.append(event)
+            else:
+                self._push(step, event)
+            return sum(self._sizes) >= _BUFFER_BYTES
+
+    def call(self, step: str, key: str) -> None:
+        """A step, a spawn or a wait is called directly inside `step`, while no other branch has one open."""
+        with self._lock:
+            scope = self._scopes[step]
+            if key in scope.ahead:
+                passed = scope.ahead.index(key) + 1
+                del scope.ahead[:passed], scope.held[:]
+                scope.passed += passed
+                scope.is_used = scope.has_marks = True
+            elif scope.needs_mark:
+                scope.needs_mark, scope.has_marks = False, True
+                self._items_for(0).append({"step": step, "before": key})
+
+    def begin_try(self, outer: str, step: str) -> bool:
+        """The function of `step` begins. Returns whether it must wait for a flush, whose answer has its marks."""
+        self.leave_path(outer)
+        with self._lock:
+            if step not in self._scopes or not self._scopes[step].is_used:
+                return False
+            self._begin_batch(rewind={"step": step})
+            scope = self._scopes.pop(step)
+            return scope.has_marks or bool(scope.ahead)
+
+    def leave_path(self, step: str) -> None:
+        """`step` does something new, or ends. If marks are ahead, the code has changed since they were written."""
+        with self._lock:
+            if (scope := self._scopes.get(step)) and scope.ahead:
+                held, scope.ahead, scope.held = scope.held, [], []
+                self._begin_batch(rewind={"step": step, "keep": scope.passed})
+                for event in held:
+                    self._push(step, event)
+
+    def flush(self, write: Callable[[Batch], Marks]) -> None:
+        """Write all that has been noted so far, one batch at a time."""
+        last = self._latest
+        while self._written < last:
+            with self._writing:
+                if self._written < last:
+                    self._write_next(write)
+
+    def _write_next(self, write: Callable[[Batch], Marks]) -> None:
+        with self._lock:
+            if self._unanswered is None:
+                self._unanswered, _ = self._unsent.popleft(), self._sizes.popleft()
+            batch = self._unanswered
+        marks, rewind = write(batch), batch.get("rewind")
+        with self._lock:
+            for step, ahead in marks.items():
+                if ahead and rewind in (None, {"step": step}):
+                    self._scopes[step].ahead = ahead
+            self._written, self._unanswered = batch["batch"], None
+
+    def _push(self, step: str, event: Event) -> None:
+        self._scopes[step].needs_mark = True
+        items = self._items_for(event.size)
+        if items and "values" in (last := items[-1]) and last["step"] == step and last["stream"] == event.stream:
+            last["values"].append(event.value)
+        else:
+            items.append({"step": step, "stream": event.stream, "values": [event.value]})
+
+    def _items_for(self, size: int) -> list[dict[str, Any]]:
+        if not self._unsent or self._sizes[-1] >= _BUFFER_BYTES:
+            self._begin_batch()
+        self._sizes[-1] += size + _EVENT_BYTES
+        items: list[dict[str, Any]] = self._unsent[-1]["items"]
+        return items
+
+    def _begin_batch(self, **more: Any) -> None:
+        self._unsent.append({"batch": self._latest + 1, "items": [], **more})
+        self._sizes.append(0)
+        self._latest += 1

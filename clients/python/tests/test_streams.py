@@ -1,0 +1,298 @@
+"""The events that a handler emits, as its readers see them."""
+
+import asyncio
+import base64
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from contextvars import copy_context
+
+import httpx
+import pytest
+
+import acta
+from support import TIMEOUT, background, eventually
+
+RETRIED = {"name": "main", "max_attempts": 3, "backoff": "none"}
+
+
+def run(queue, handler):
+    worker = acta.Worker(queue)
+    worker.handler("main")(handler)
+    worker.run(wait=0)
+
+
+class Page:
+    """Follows a job as a page does."""
+
+    def __init__(self, client, job_id):
+        self.client, self.id, self.cursor, self.events, self.resets = client, job_id, None, [], 0
+
+    def read_on(self):
+        with suppress(TimeoutError):
+            for event in self.client.stream(self.id, after=self.cursor, timeout=0):
+                self.cursor, self.resets = event.cursor, self.resets + (event.type == "reset")
+                self.events = [each for each in [*self.events, event] if each.type == "data" and not event.voids(each)]
+        return [event.value for event in self.events]
+
+    def expect(self, text):
+        new = Page(self.client, self.id)
+        assert (self.read_on(), new.read_on(), new.resets) == (text.split(), text.split(), 0)
+
+
+def say(item, text):
+    for word in text.split():
+        item.emit(word)
+
+
+def test_events_come_in_order_with_their_steps_and_a_reader_resumes_by_the_jobs_key(client, plain):
+    def handler(item):
+        item.emit(title := {"title": "a"})
+        title["title"] = "changed"
+        for turn in range(2):
+            item.step("llm", lambda turn=turn: item.emit(turn, stream="tokens"))
+        item.progress("done")
+        return 7
+
+    async def resume(cursor):
+        async with acta.AsyncClient() as other:
+            return [event async for event in other.stream("chat", after=cursor, queue=plain.name)]
+
+    job = plain.enqueue(key="chat", **RETRIED)
+    run(plain, handler)
+    *data, progress, end = events = list(client.stream(job.id))
+    expected = [(None, None, {"title": "a"}), ("llm", "tokens", 0), ("llm#2", "tokens", 1)]
+    assert [(event.step, event.stream, event.value) for event in data] == expected
+    assert (progress.text, end.type, end.state, end.output, end.job) == ("done", "end", "succeeded", 7, job.id)
+    assert [asyncio.run(resume(event.cursor)) for event in events] == [events[index + 1 :] for index in range(5)]
+
+
+def blocking(item):
+    def ask():
+        say(item, "may")
+        item.wait_signal("go", step="approval")
+        say(item, "yes")
+
+    for turn in "12":
+        say(item, turn)
+        item.step("ask", ask)
+        item.spawn("note", [], detached=True)
+    say(item, "end")
+
+
+async def awaiting(item):
+    async def ask():
+        await item.aio.emit("may")
+        await item.aio.wait_signal("go", step="approval")
+        await item.aio.emit("yes")
+
+    for turn in "12":
+        await item.aio.emit(turn)
+        await asyncio.create_task(item.aio.step("ask", ask))
+    await item.aio.emit("end")
+
+
+def wrapped(item):
+    return awaiting(item)
+
+
+@pytest.mark.parametrize("handler", [blocking, awaiting, wrapped])
+def test_a_replay_emits_nothing_again(client, plain, handler):
+    page = Page(client, plain.enqueue(**RETRIED).id)
+    for text in ["1 may", "1 may yes 2 may"]:
+        run(plain, handler)
+        page.expect(text)
+        client.signal(page.id, "go")
+    run(plain, handler)
+    page.expect("1 may yes 2 may yes end")
+    assert page.resets == 0
+
+
+def test_a_loop_over_items_emits_and_replays(client, plain):
+    page = Page(client, plain.enqueue(**RETRIED).id)
+    for _ in range(3):
+        for item in plain.items():
+            with item:
+                blocking(item)
+        with suppress(acta.ApiError):
+            client.signal(page.id, "go")
+    page.expect("1 may yes 2 may yes end")
+
+
+@pytest.mark.parametrize("in_place", [{}, {"max_attempts": 2, "backoff": "none"}])
+def test_a_step_that_runs_again_replaces_its_events(client, plain, in_place):
+    def handler(item):
+        def answer():
+            say(item, "a b")
+            if not page.events or page.events[-1].step != "llm":
+                eventually(lambda: page.read_on() == ["begin", "plan", "a", "b"])
+                raise OSError("the model has hung up")
+            say(item, "c")
+
+        say(item, "begin")
+        item.step("plan", lambda: say(item, "plan"))
+        item.step("llm", answer, **in_place)
+
+    page = Page(client, plain.enqueue(**RETRIED).id)
+    run(plain, handler)
+    page.expect("begin plan a b c")
+    assert page.resets == 1
+
+
+def test_parallel_steps_keep_their_events_apart_and_a_left_over_task_emits_nothing(client, plain):
+    async def handler(item):
+        async def straggle(again):
+            await again.wait()
+            item.emit("stale")
+
+        async def answer(name):
+            item.emit(name)
+            if name == "b" and not left:
+                left.append(asyncio.create_task(straggle(again)))
+                raise OSError("the model has hung up")
+            if name == "b":
+                again.set()
+                await left[0]
+
+        left, again, options = [], asyncio.Event(), {"max_attempts": 2, "backoff": "none"}
+        item.emit("begin")
+        await asyncio.gather(*(item.aio.step(name, lambda name=name: answer(name), **options) for name in "ab"))
+        item.emit("end")
+        await item.aio.wait_signal("go", step="go")
+
+    page = Page(client, plain.enqueue(**RETRIED).id)
+    run(plain, handler)
+    page.expect("begin a b end")
+    client.signal(page.id, "go")
+    run(plain, handler)
+    page.expect("begin a b end")
+    assert (page.resets, client.job(page.id).state) == (0, "succeeded")
+
+
+def test_a_deploy_that_removes_a_step_emits_its_new_path_once(client, plain):
+    def handler_with(names):
+        def handler(item):
+            for name in names:
+                item.emit(name)
+                item.step(name, int)
+            if "b" in names:
+                item.wait_signal("go", step="go")
+
+        return handler
+
+    page = Page(client, plain.enqueue(**RETRIED).id)
+    run(plain, handler_with("ab"))
+    page.expect("a b")
+    client.signal(page.id, "go")
+    run(plain, handler_with("ac"))
+    page.expect("a c")
+
+
+@pytest.mark.parametrize("ending", ["raise", "fail", "succeed", "async raise"])
+def test_the_last_events_precede_any_outcome_although_a_reply_is_lost(client, proxy, proxied, ending):
+    def handler(item):
+        say(item, "a b")
+        if "raise" in ending:
+            raise acta.BusinessException("it is wrong")
+        item.succeed() if ending == "succeed" else item.fail("it is wrong", business=True)
+
+    async def async_handler(item):
+        handler(item)
+
+    proxy.drop.add("stream")
+    job = proxied.enqueue(**RETRIED)
+    run(proxied, async_handler if "async" in ending else handler)
+    *data, end = client.stream(job.id)
+    assert [event.value for event in data] == ["a", "b"]
+    assert (end.error and end.error.message) == (None if ending == "succeed" else "it is wrong")
+
+
+def test_a_full_buffer_slows_the_handler_and_drops_nothing(client, proxy, proxied):
+    def handler(item):
+        for number in range(30_000):
+            item.emit(number)
+            emitted.append(number)
+
+    emitted, job = [], proxied.enqueue(**RETRIED)
+    proxy.blocked.add("stream")
+    worker = background(lambda: run(proxied, handler))
+    eventually(lambda: proxy.operations.count("stream") > 3 and len(emitted) > 5000)
+    assert len(emitted) < 16_000
+    proxy.blocked.clear()
+    assert [event.value for event in client.stream(job.id, timeout=TIMEOUT) if event.type == "data"] == emitted
+    assert len(emitted) == 30_000
+    worker.result(TIMEOUT)
+
+
+def test_a_worker_that_has_lost_its_claim_hears_of_it(client, plain):
+    def handler(item):
+        client.cancel(item.id, force=True)
+        with pytest.raises(acta.LeaseLost):
+            eventually(lambda: item.emit("late"))
+        heard.append(True)
+
+    heard, page = [], Page(client, plain.enqueue(**RETRIED).id)
+    run(plain, handler)
+    assert (heard, page.read_on()) == ([True], [])
+
+
+def from_thread(item):
+    with ThreadPoolExecutor(1) as pool:
+        item.step("a", lambda: pool.submit(copy_context().run, item.emit, "a").result())
+        item.step("b", lambda: pool.submit(item.emit, "b").exception())
+
+
+def too_large(item):
+    item.emit("a")
+    with suppress(acta.ActaError):
+        item.emit("é" * (1 << 19))
+
+
+@pytest.mark.parametrize(("handler", "advice"), [(from_thread, "copy_context"), (too_large, "divide it")])
+def test_a_refused_event_fails_the_job_for_good_even_if_that_is_caught(client, plain, handler, advice):
+    job = plain.enqueue(**RETRIED)
+    run(plain, handler)
+    first, end = client.stream(job.id)
+    assert (first.value, end.error.code, client.job(job.id).attempts) == ("a", "stream-refused", 1)
+    assert advice in end.error.message
+
+
+def test_equal_events_are_encrypted_differently(server, plain):
+    with acta.Client(middleware=[acta.Encryption(base64.b64encode(b"k" * 32).decode())]) as client:
+        queue = client.queue(plain.name)
+        page = Page(client, queue.enqueue(**RETRIED).id)
+        run(queue, lambda item: say(item, "secret secret"))
+        page.expect("secret secret")
+    first, second, _ = httpx.get(f"{server.url}/jobs/{page.id}/stream").json()["items"]
+    assert first["value"] != second["value"] and list(first["value"]) == ["acta.encrypted"]
+    with acta.Client() as keyless, pytest.raises(acta.MissingKey):
+        list(keyless.stream(page.id))
+
+
+def test_a_reader_gets_the_events_of_children_live(client, plain):
+    def handler(item):
+        item.emit(item.payload)
+        assert heard.acquire(timeout=TIMEOUT)
+        if item.payload == "parent":
+            item.spawn("child", [{"name": "main", "payload": "child"}])
+            item.wait_for_children(step="child")
+
+    heard, job, sources = threading.Semaphore(0), plain.enqueue("parent", **RETRIED), {}
+    worker = background(lambda: run(plain, handler))
+    for event in client.stream(job.id, children=True, timeout=TIMEOUT):
+        if event.type == "data":
+            assert sources.setdefault(event.value, event.job) is event.job
+            heard.release(2)
+    worker.result(TIMEOUT)
+    assert sources == {"parent": job.id, "child": next(client.children(job.id)).id}
+
+
+def test_the_kit_runs_a_job_that_emits(kit):
+    client = acta.Client(kit.url)
+    worker = acta.Worker(queue := client.queue("plain/chats"))
+    worker.handler(lambda item: (say(item, "a"), item.sleep(3600, step="rest"), say(item, "b")))
+    page = Page(client, queue.enqueue().id)
+    kit.driver(worker).run_due()
+    page.expect("a")
+    kit.driver(worker).finish(page.id)
+    page.expect("a b")

@@ -1,0 +1,80 @@
+//! Which events of a job's stream stand, and which a new run or a new try emits again.
+
+use std::collections::{BTreeMap, HashSet};
+
+use super::{Journal, Nesting, Replay};
+use crate::interface::{Marks, Rewind};
+use crate::model::steps::StepName;
+use crate::model::stream::{Chunk, ChunkKind, StoredChunk};
+
+/// Precedes the number of a program's phase in the key of the mark at its end.
+pub const PHASE_MARK: &str = "phase:";
+
+/// The resets for a new run or, with `only`, for a part of a run. Also returns the marks that the run will pass.
+///
+/// The events of a step that has ended stand. So do those before a call that is saved, which later runs do not emit.
+pub fn rewind(landmarks: &[StoredChunk], journal: &Journal, only: Option<&Rewind>) -> (Vec<Chunk>, Marks) {
+    let (saved, nesting) = (Saved::of(journal), Nesting::of(journal));
+    let mut of_steps = BTreeMap::<&str, Vec<&StoredChunk>>::new();
+    for landmark in landmarks {
+        of_steps.entry(&landmark.chunk.step).or_default().push(landmark);
+    }
+    let (mut resets, mut marks) = (Vec::new(), Marks::new());
+    for (step, landmarks) in of_steps {
+        let around = nesting.around(step);
+        let is_meant = |only: &Rewind| only.step == step || (only.keep.is_none() && around.contains(&only.step));
+        let has_ended = saved.ended.contains(step) || around.iter().any(|outer| saved.ended.contains(outer));
+        if has_ended || !only.is_none_or(is_meant) {
+            continue;
+        }
+        let mut kept: Vec<_> = landmarks.iter().filter(|stored| stored.chunk.kind == ChunkKind::Mark).collect();
+        let valid = kept.iter().rposition(|mark| saved.has_call(step, &mark.chunk.body)).map_or(0, |last| last + 1);
+        kept.truncate(valid.min(only.and_then(|only| only.keep).unwrap_or(valid)));
+        let end = kept.last().map_or(0, |mark| mark.number);
+        if let Some(void) = landmarks.iter().find(|stored| stored.number > end) {
+            resets.push(Chunk { kind: ChunkKind::Reset, step: step.into(), count: 1, body: void.first().to_string() });
+        }
+        // A program does not run its earlier phases again.
+        let keys = kept.iter().map(|mark| mark.chunk.body.clone()).filter(|key| !key.starts_with(PHASE_MARK));
+        marks.insert(step.into(), keys.collect());
+    }
+    (resets, marks)
+}
+
+/// What a journal says about calls.
+struct Saved<'j> {
+    names: HashSet<&'j str>,
+    /// The ids of the steps that have a result or a failure.
+    ended: HashSet<String>,
+    /// The steps and spawns that have saved anything, each as its key and the step around it.
+    calls: HashSet<(String, String)>,
+}
+
+impl<'j> Saved<'j> {
+    fn of(journal: &'j Journal) -> Self {
+        let (replay, mut counts) = (Replay::of(journal), BTreeMap::new());
+        let (mut ended, mut calls) = (HashSet::new(), HashSet::new());
+        for call in &replay.calls {
+            let count = counts.entry((&call.within, &call.name)).and_modify(|count| *count += 1).or_insert(1);
+            if call.position.is_some() || call.tries > 0 || replay.around.contains(&call.id) {
+                calls.insert((format!("step:{count}:{}", call.name), call.within.clone().unwrap_or_default()));
+            }
+            ended.extend(call.position.map(|_| call.id.clone()));
+        }
+        Self { names: journal.iter().map(|(name, _)| name.as_str()).collect(), ended, calls }
+    }
+
+    fn has_call(&self, within: &str, key: &str) -> bool {
+        let (kind, id) = key.split_once(':').unwrap_or_default();
+        let without_signal = id.replacen("::", ":", 1);
+        let name = match kind {
+            "sleep" => StepName::Sleep(&without_signal),
+            "children" => StepName::Children(&without_signal),
+            "signal" => StepName::Begun(id),
+            "inbox" => StepName::Inbox(id),
+            _ if key.starts_with(PHASE_MARK) => StepName::UnnamedChildren(id),
+            _ => return self.calls.contains(&(key.into(), within.into())),
+        };
+        self.names.contains(name.to_string().as_str())
+    }
+}

@@ -1,0 +1,178 @@
+//! The events that a handler emits.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use acta_core::interface::Outcome;
+use acta_core::{Error, Json, Name};
+use serde::Serialize;
+
+use super::Context;
+use super::progress::within;
+use crate::JobError;
+use crate::ledger::unwritable;
+use crate::ops::streams::emitter::Emitter;
+
+/// Emits events under one name. See [`Context::stream`].
+///
+/// A task that a step has spawned cannot tell which step it serves. So make the handle inside the step, and move it there.
+#[derive(Clone, Debug)]
+pub struct Stream {
+    context: Context,
+    name: Option<String>,
+    /// The steps around the place where it was made.
+    within: Vec<String>,
+}
+
+impl Stream {
+    /// Like [`Context::emit`].
+    pub fn emit<T: Serialize + ?Sized>(
+        &self,
+        value: &T,
+    ) -> impl Future<Output = Result<(), JobError>> + Send + use<'_, T> {
+        self.context.emit_as(self.name.as_deref(), &self.within, encode(value))
+    }
+}
+
+fn encode(value: &(impl Serialize + ?Sized)) -> Result<Json, Error> {
+    Json::new(serde_json::to_string(value).map_err(|error| unwritable("event", &error))?)
+}
+
+/// A retry would be refused too.
+fn refusal(error: Error) -> JobError {
+    if error.is_invalid() { JobError::for_good("stream-refused", error.to_string()) } else { error.into() }
+}
+
+/// # The stream
+impl Context {
+    /// Adds an event of up to 1 MiB to the job's stream, which [`Jobs::stream`](crate::ops::Jobs::stream) reads.
+    ///
+    /// It waits for the ledger only when the buffer is full. Events are durable before their step is saved or their job
+    /// settles. A replay emits nothing again, and code that runs again replaces its earlier events.
+    ///
+    /// On SQLite, a step in a transaction cannot emit, because it keeps the ledger locked.
+    pub fn emit<T: Serialize + ?Sized>(
+        &self,
+        value: &T,
+    ) -> impl Future<Output = Result<(), JobError>> + Send + use<'_, T> {
+        self.emit_as(None, &[], encode(value))
+    }
+
+    /// A handle for events with this name, which follows the rules of a queue's name.
+    pub fn stream(&self, name: &str) -> Stream {
+        Stream { context: self.clone(), name: Some(name.into()), within: within() }
+    }
+
+    /// Waits until the ledger has all events so far. On SQLite, call it before a transaction that completes the job.
+    pub async fn flush_stream(&self) -> Result<(), JobError> {
+        self.inner.has_new_events.store(false, Relaxed);
+        self.write_events().await.map_err(|error| self.halt(refusal(error)))
+    }
+
+    async fn emit_as(
+        &self,
+        name: Option<&str>,
+        made_in: &[String],
+        value: Result<Json, Error>,
+    ) -> Result<(), JobError> {
+        self.check_not_halted()?;
+        let name = name.map(|name| Name::new("stream", name)).transpose().map_err(refusal)?;
+        let within = self.steps_of_event(made_in).map_err(refusal)?;
+        self.inner.has_new_events.store(true, Relaxed);
+        match self.emitter().emit(&within, name, value.map_err(refusal)?) {
+            Ok(true) => Box::pin(self.write_events()).await.map_err(|error| self.halt(refusal(error))),
+            Ok(false) => Ok(()),
+            Err(error) => Err(self.halt(refusal(error))),
+        }
+    }
+
+    /// The steps that an event belongs to.
+    fn steps_of_event(&self, made_in: &[String]) -> Result<Vec<String>, Error> {
+        let (mut steps, run) = (within(), self.run());
+        let refuse = |why| Err(Error::invalid("event", "…", why));
+        if steps.is_empty() && tokio::task::try_id() != self.inner.task {
+            steps = made_in.into();
+            if steps.is_empty() && !run.working.is_empty() {
+                return refuse(
+                    "comes from a task that may serve a step; call `context.stream` inside the step, and move that",
+                );
+            }
+        }
+        if steps.iter().any(|step| run.working.get(step).is_some_and(|step| step.locks_ledger)) {
+            return refuse("cannot be written while its step's transaction locks the ledger; emit it after the commit");
+        }
+        Ok(steps)
+    }
+
+    fn emitter(&self) -> &Emitter {
+        self.inner.emitter.get_or_init(|| Emitter::new(&self.queue().ledger, self.namespace(), self.job()))
+    }
+
+    pub(super) async fn write_events(&self) -> Result<(), Error> {
+        match self.inner.emitter.get().filter(|emitter| !emitter.is_flushed()) {
+            Some(emitter) => Box::pin(self.unless_locked_out(self.with_retries(|| emitter.flush()))).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Before the handler of a job that has a stream: discards what the earlier runs have left void.
+    pub(crate) async fn reopen_stream(&self) {
+        self.emitter();
+        drop(self.flush_stream().await);
+    }
+
+    /// Notes the call of a step, a spawn or a wait, which counts as open until the result is dropped.
+    pub(super) fn note_call(&self, key: impl FnOnce() -> String) -> Arc<()> {
+        let open = Arc::clone(&self.inner.open_calls);
+        if let Some(emitter) = self.inner.emitter.get() {
+            let within = within();
+            let is_alone = Arc::strong_count(&open) == within.len() + 2;
+            if is_alone && tokio::task::try_id() == self.inner.task {
+                let key = key();
+                emitter.note(|outgoing| outgoing.call(within.last().map_or("", String::as_str), key));
+            }
+        }
+        open
+    }
+
+    /// Before each try of a step.
+    pub(super) async fn begin_events(&self, within: &[String], step: &str) -> Result<(), JobError> {
+        let outer = within.last().map_or("", String::as_str);
+        if self.inner.emitter.get().is_some_and(|emitter| emitter.note(|outgoing| outgoing.begin_try(outer, step))) {
+            self.write_events().await.map_err(|error| self.halt(refusal(error)))?;
+        }
+        Ok(())
+    }
+
+    /// The function of a step has returned. The empty id stands for the handler.
+    pub(super) fn end_events(&self, step: &str) {
+        self.inner.emitter.get().inspect(|emitter| emitter.note(|outgoing| outgoing.leave_path(step)));
+    }
+
+    /// Before an entry of the journal is saved.
+    pub(super) async fn write_events_first(&self) -> Result<(), Error> {
+        self.write_events().await.inspect_err(|error| drop(self.halt(refusal(error.clone()))))
+    }
+
+    /// Writes the last events. If that fails, the job neither succeeds nor waits.
+    pub(super) async fn end_stream(&self, outcome: &Outcome) {
+        if !matches!(outcome, Outcome::Succeeded(_) | Outcome::Wait { .. } | Outcome::Snooze(_)) {
+            return drop(self.write_events().await);
+        }
+        if self.held_until().is_none() {
+            self.end_events("");
+        }
+        drop(self.write_events_first().await);
+    }
+
+    /// Before a success in the caller's transaction, which may have locked the ledger.
+    #[cfg(any(feature = "rusqlite", feature = "sqlx-sqlite", feature = "sqlx-postgres", feature = "tokio-postgres"))]
+    pub(crate) fn check_events_written(&self) -> Result<(), Error> {
+        if self.inner.has_new_events.load(Relaxed) {
+            return Err(Error::conflict(
+                "the job has emitted events; call `flush_stream` before this transaction begins",
+            ));
+        }
+        Ok(())
+    }
+}
