@@ -205,7 +205,8 @@ impl Store for PostgresStore {
     }
 
     async fn import_stream(&self, stream: StreamOf, chunks: Vec<StoredChunk>) -> Result<()> {
-        self.db.write_as(Call::Other, move |session| streams::import(session, &stream, &chunks)).await
+        let import = move |session: &session::Session| streams::import(session, &stream, &chunks);
+        self.db.write_as(connection::capacity::Call::Other, import).await
     }
 
     async fn records(&self, kind: String, key: Option<String>) -> Result<Vec<Record>> {

@@ -59,7 +59,7 @@ fn every_route_refuses_a_missing_token_a_wrong_role_and_another_queues_token() {
             (
                 "POST",
                 "claim" | "settle" | "heartbeat" | "start" | "progress" | "steps" | "logs" | "children" | "attachments"
-                | "hold" | "waits" | "on-failure" | "stopping" | "deaths",
+                | "hold" | "waits" | "on-failure" | "stopping" | "deaths" | "stream",
             ) => "robot",
             _ => "",
         };

@@ -19,7 +19,7 @@ fn each_right_opens_only_its_routes_and_shows_no_payload() {
         ("metrics", "GET demand, GET metrics"),
         (
             "consume=transactions/t",
-            "GET demand, GET lookup, GET t, POST attachments, POST children, POST claim, POST claim, POST deaths, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps, POST stopping, POST waits",
+            "GET demand, GET lookup, GET t, POST attachments, POST children, POST claim, POST claim, POST deaths, POST heartbeat, POST hold, POST logs, POST on-failure, POST progress, POST settle, POST start, POST steps, POST stopping, POST stream, POST waits",
         ),
         // Only their bodies, which are empty here, say what these routes concern.
         (

@@ -1,6 +1,6 @@
 -- The public function for a signal that commits with its caller's transaction (acta-core: Action::Signal).
 --
--- It only writes to acta.open_signals. A trigger locks the job at the commit, so an open transaction holds up no worker.
+-- It only writes to acta.open_signals. A trigger locks the job at the commit, so that the transaction delays nobody.
 
 CREATE OR REPLACE FUNCTION acta._is_encrypted(value text) RETURNS boolean
 LANGUAGE sql IMMUTABLE AS $$

@@ -4,8 +4,7 @@
 -- deletes what it makes void.
 CREATE OR REPLACE FUNCTION acta._append_stream(
     queue text, at_row bigint, public_id text, given_fence bigint, robot text, of_batch integer, given_root text,
-    kinds smallint[], of_steps text[], counts integer[], sizes integer[], bodies text[],
-    OUT fault text, OUT state smallint, OUT fence bigint, OUT holder text, OUT root text
+    chunks acta.chunk[], OUT fault text, OUT state smallint, OUT fence bigint, OUT holder text, OUT root text
 )
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
@@ -35,18 +34,17 @@ BEGIN
         END IF;
         PERFORM _save_attribute(of_job, 'stream', to_jsonb(root));
     END IF;
-    IF cardinality(kinds) = 0 OR (last.fence = fence AND last.batch >= of_batch) THEN
+    IF cardinality(chunks) = 0 OR (last.fence = fence AND last.batch >= of_batch) THEN
         RETURN;
     END IF;
 
     -- Held until the commit, so that a family's numbers become visible in their order.
     PERFORM pg_advisory_xact_lock({STREAM_LOCK}, hashtext(root));
     family_end := coalesce((SELECT max(t.number) FROM streams t WHERE t.root = _append_stream.root), 0);
-    new_total := coalesce(last.total, 0) + (SELECT sum(size) FROM unnest(sizes) size);
-    IF kinds[1] = {RESET_CHUNK} THEN
+    new_total := coalesce(last.total, 0) + (SELECT sum(c.size) FROM unnest(chunks) c);
+    IF (chunks[1]).kind = {RESET_CHUNK} THEN
         SELECT array_agg(t.ctid), new_total - coalesce(sum(t.size), 0) INTO void, new_total
-        FROM (SELECT r.step, r.body::bigint AS first FROM unnest(kinds, of_steps, bodies) r (kind, step, body)
-              WHERE r.kind = {RESET_CHUNK} OFFSET 0) r
+        FROM (SELECT r.step, r.body::bigint AS first FROM unnest(chunks) r WHERE r.kind = {RESET_CHUNK} OFFSET 0) r
         JOIN streams t ON t.job = of_job AND t.number >= r.first AND t.step = r.step AND t.kind <> {RESET_CHUNK};
     END IF;
     IF new_total > {MAX_STREAM_BYTES} THEN
@@ -62,6 +60,6 @@ BEGIN
                c.kind = {EVENTS_CHUNK} AND lag(c.kind, 1, last.kind) OVER in_order = {EVENTS_CHUNK}
                AND lag(c.step, 1, last.step) OVER in_order = c.step) IS NOT TRUE,
            _append_stream.root, public_id, c.step, c.body
-    FROM unnest(kinds, of_steps, counts, sizes, bodies) WITH ORDINALITY c (kind, step, count, size, body, position)
+    FROM unnest(chunks) WITH ORDINALITY c (kind, step, count, size, body, position)
     WINDOW in_order AS (ORDER BY c.position);
 END $$;

@@ -18,6 +18,9 @@ CREATE TABLE acta.streams (
 CREATE INDEX streams_job ON acta.streams (job, number);
 CREATE INDEX streams_landmarks ON acta.streams (job, number) WHERE is_landmark;
 
+-- A chunk that has no place yet.
+CREATE TYPE acta.chunk AS (kind smallint, step text, count integer, size integer, body text);
+
 -- The signals of applications' open transactions. As in acta.open_steps, each row is deleted before its commit.
 CREATE TABLE acta.open_signals (
     signal  bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,

@@ -1,7 +1,8 @@
 -- The streams of jobs.
 
 -- name: append_stream
-SELECT * FROM acta._append_stream($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
+SELECT * FROM acta._append_stream($1, $2, $3, $4, $5, $6, $7,
+                                  ARRAY(SELECT ROW(c.*)::acta.chunk FROM unnest($8, $9, $10, $11, $12) c))
 
 -- name: job_chunks
 SELECT id, number, fence, batch, total, is_landmark, kind, step, count, body
@@ -16,7 +17,8 @@ FROM (SELECT *, sum(size) OVER (ORDER BY number ROWS UNBOUNDED PRECEDING) - size
 WHERE before < $4 ORDER BY number
 
 -- name: landmarks
-SELECT id, number, fence, batch, total, is_landmark, kind, step, count, CASE kind WHEN {EVENTS_CHUNK} THEN '' ELSE body END
+SELECT id, number, fence, batch, total, is_landmark, kind, step, count,
+       CASE kind WHEN {EVENTS_CHUNK} THEN '' ELSE body END
 FROM acta.streams WHERE job = $1 AND is_landmark ORDER BY number
 
 -- name: stream_ends

@@ -30,4 +30,5 @@ FROM acta_streams INDEXED BY acta_streams_landmarks WHERE job = ?1 AND is_landma
 
 -- name: streams
 SELECT DISTINCT t.root, t.job, t.id
-FROM acta_streams t CROSS JOIN acta_jobs j ON j.job = t.job CROSS JOIN acta_namespaces n ON n.ns = j.ns WHERE n.path = ?1
+FROM acta_streams t CROSS JOIN acta_jobs j ON j.job = t.job CROSS JOIN acta_namespaces n ON n.ns = j.ns
+WHERE n.path = ?1
