@@ -19,7 +19,7 @@ from private import new_ledger
 import acta
 
 HERE = Path(__file__).resolve().parent
-JOBS, LONG_STREAM, IDLE_READERS, IDLE_S = 20, 100_000, 1000, 30
+JOBS, LONG_STREAM, IDLE_READERS, IDLE_S = 20, 100_000, 1000, 45
 PACED = 150, 0.02
 
 
@@ -105,7 +105,7 @@ async def print_idle_load(url: str) -> None:
     async def transactions_a_second() -> float:
         query = "SELECT xact_commit FROM pg_stat_database WHERE datname = current_database()"
         with psycopg.connect(url, autocommit=True) as database:
-            await asyncio.sleep(11)  # PostgreSQL reports late.
+            await asyncio.sleep(30)  # Readers wait less at first, and PostgreSQL reports late.
             [(before,)] = database.execute(query)
             await asyncio.sleep(IDLE_S)
             [(after,)] = database.execute(query)

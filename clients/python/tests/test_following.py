@@ -85,7 +85,7 @@ def test_a_result_outlasts_a_server_that_has_too_many_waiting(queue, proxy):
 
 
 def test_waiting_coroutines_hold_up_neither_requests_nor_other_results(queue, monkeypatch):
-    monkeypatch.setattr("acta._producing.following._HOLD", 60)
+    monkeypatch.setattr("acta._producing.following.HOLD", 60)
     monkeypatch.setattr("acta._transport.http._MAX_HOLDING", 25)
 
     async def main():

@@ -6,6 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import copy_context
+from functools import partial
 
 import httpx
 import pytest
@@ -169,6 +170,34 @@ def test_parallel_steps_keep_their_events_apart_and_a_left_over_task_emits_nothi
     assert (page.resets, client.job(page.id).state) == (0, "succeeded")
 
 
+@pytest.mark.parametrize("keys", [[], [base64.b64encode(b"k" * 32).decode()]])
+def test_the_events_of_parallel_branches_keep_their_places(plain, keys):
+    async def handler(item):
+        async def approval():
+            await item.aio.wait_signal("approve", step="approval")
+            item.emit("approved")
+
+        async def turns():
+            for turn in "12":
+                await item.aio.step("turn", partial(item.emit, turn))
+                item.emit(note)
+                await item.aio.wait_signal("go", step="rest")
+
+        await asyncio.gather(approval(), turns())
+
+    with acta.Client(middleware=list(map(acta.Encryption, keys))) as client:
+        queue, note = client.queue(plain.name), ";"
+        page = Page(client, queue.enqueue(**RETRIED).id)
+        for text, signal in [("1 ;", "go"), ("1 ; 2 ;", "approve"), ("1 ; 2 ; approved", "go")]:
+            run(queue, handler)
+            page.expect(text)
+            client.signal(page.id, signal)
+        assert page.resets == 0
+        note = "changed"
+        run(queue, handler)
+        assert sorted(page.read_on()) == ["1", "2", "approved", "changed", "changed"]
+
+
 def test_a_deploy_that_removes_a_step_emits_its_new_path_once(client, plain):
     def handler_with(names):
         def handler(item):
@@ -248,7 +277,15 @@ def too_large(item):
         item.emit("é" * (1 << 19))
 
 
-@pytest.mark.parametrize(("handler", "advice"), [(from_thread, "copy_context"), (too_large, "divide it")])
+def not_json(item):
+    item.emit("a")
+    with suppress(acta.ActaError):
+        item.emit(float("nan"))
+
+
+@pytest.mark.parametrize(
+    ("handler", "advice"), [(from_thread, "copy_context"), (too_large, "divide it"), (not_json, "JSON")]
+)
 def test_a_refused_event_fails_the_job_for_good_even_if_that_is_caught(client, plain, handler, advice):
     job = plain.enqueue(**RETRIED)
     run(plain, handler)

@@ -108,6 +108,28 @@ for (const inPlace of [{}, { maxAttempts: 2, backoff: "none" }]) {
   });
 }
 
+for (const middleware of [[], [encryption({ keys: Buffer.alloc(32, "k").toString("base64") })]]) {
+  test(`the ${middleware.length > 0 ? "encrypted " : ""}events of parallel branches keep their places`, async () => {
+    const { client, queue, drain } = fixture(server, { middleware });
+    const [added, numbers] = [await queue.enqueue(null), new Set()];
+    const approval = (job) => job.waitForSignal("approve", { step: "approval" }).then(() => (say(job, "approved"), job.step("send", () => 1)));
+    async function turns(job) {
+      for (const turn of ["1", "2"]) {
+        await job.step("turn", () => say(job, turn));
+        say(job, ";");
+        await job.waitForSignal("go", { step: "rest" });
+      }
+    }
+    for (const signal of ["go", "approve", "go", undefined]) {
+      await drain((job) => Promise.all([approval(job), turns(job)]));
+      for (const { number } of (await api(server, "GET", `/jobs/${added.id}/stream`)).items)
+        if (number) numbers.add(number);
+      if (signal) await client.signal(added, signal);
+    }
+    assert.deepEqual([valuesOf(await all(client.stream(added))).join(" "), numbers.size], ["1 ; 2 ; approved", 5]);
+  });
+}
+
 test("a deploy that removes a step emits its new path once", async () => {
   const { added, run, finish } = await oneJob(server);
   const handlerWith = (names) => async (job) => {

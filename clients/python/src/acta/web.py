@@ -18,6 +18,7 @@ from ._clients.client import BaseClient
 from ._model.errors import ApiError, Unavailable
 from ._model.json import encode
 from ._model.request import Operation
+from ._producing.following import HOLD
 from ._producing.keys import Target
 from ._producing.producer import BaseQueue
 from ._producing.streams import StreamReader
@@ -28,7 +29,7 @@ __all__ = ["django_stream", "django_stream_async", "fastapi_stream"]
 
 # Proxies must neither keep the response nor hold it back.
 _HEADERS = {"Content-Type": "text/event-stream", "Cache-Control": "no-cache, no-transform", "X-Accel-Buffering": "no"}
-# A comment. It keeps proxies from closing a quiet connection, and shows WSGI that a browser has gone.
+# A comment. It keeps proxies from closing a quiet connection.
 _NOTHING = b":\n\n"
 
 
@@ -92,6 +93,9 @@ class _Events:
         return 204 if self._reader.has_ended and not self._first else None
 
     def read(self) -> Iterator[bytes]:
+        self._reader.max_hold = min(
+            self._reader.max_hold, HOLD
+        )  # WSGI learns only from a write that a browser has gone.
         yield self._first or _NOTHING
         while self._is_open:
             yield complete(self._read_page(is_async=False))

@@ -176,7 +176,7 @@ export interface components {
         };
         Emitted: {
             marks: {
-                [key: string]: string[];
+                [key: string]: components["schemas"]["Kept"];
             };
         };
         EndReason: "failed" | "timed-out" | "worker-lost" | "waited" | "released" | "cancelled" | "shut-down" | "outage" | "interrupted" | "batch-failed" | "held" | "missing-key" | "not-started" | "conflict";
@@ -371,6 +371,14 @@ export interface components {
             status: components["schemas"]["LinkStatus"];
         };
         Json: unknown;
+        Kept: {
+            events: components["schemas"]["KeptEvent"][];
+            keys: string[];
+        };
+        KeptEvent: {
+            stream: components["schemas"]["Name"] | null;
+            value: components["schemas"]["Json"];
+        };
         KnownWait: {
             answer: components["schemas"]["WaitAnswer"];
             needs: string[];

@@ -9,8 +9,8 @@ import { bounded, type Scope } from "../runtime/bounds.js";
 import { get, type Http, type Request } from "../transport/http.js";
 import { KEY_OPTIONS, type KeyOptions, withJobId } from "./lookup.js";
 
-// Within the time after which proxies close a quiet connection.
-const LONG_POLL_MS = 15_000;
+// After a wait without events, the next is longer. That is still within the minute that proxies allow.
+const [FIRST_WAIT_MS, IDLE_WAIT_MS] = [15_000, 45_000];
 
 export interface StreamOptions extends KeyOptions {
   /** The `cursor` of the last event that you have. */
@@ -23,6 +23,7 @@ export interface StreamOptions extends KeyOptions {
 export class Feed {
   hasEnded = false;
   #after: string | undefined;
+  #waitMs = FIRST_WAIT_MS;
   readonly #children: "true" | undefined;
   #found: { id: string; headers: Request["headers"] } | undefined;
 
@@ -49,7 +50,7 @@ export class Feed {
     return bounded(this.options, Infinity, async (scope) => {
       for (;;) {
         scope.obstacle = `${this.#found?.id} has no further event`;
-        const events = await this.#read(scope, LONG_POLL_MS);
+        const events = await this.#read(scope, this.#waitMs);
         if (events.length > 0 || this.hasEnded) return events;
       }
     });
@@ -57,7 +58,7 @@ export class Feed {
 
   /** Like `nextEvents`, but returns none after some seconds, and rejects after an outage of the client's `timeout`. */
   nextPage(): Promise<Wire<"StreamEvent">[]> {
-    return bounded(this.options, LONG_POLL_MS + this.http.timeoutMs, (scope) => this.#read(scope, LONG_POLL_MS));
+    return bounded(this.options, this.#waitMs + this.http.timeoutMs, (scope) => this.#read(scope, this.#waitMs));
   }
 
   decrypt(event: Wire<"StreamEvent">): Wire<"StreamEvent"> {
@@ -72,6 +73,7 @@ export class Feed {
     const request = { ...get(`/jobs/${this.#found?.id}/stream`, query), headers: this.#found?.headers, heldMs };
     const { items, next, ended } = (await this.http.send<Wire<"StreamPage">>(request, scope)).body;
     [this.#after, this.hasEnded] = [next, ended];
+    this.#waitMs = items.length > 0 ? FIRST_WAIT_MS : IDLE_WAIT_MS;
     return items;
   }
 }

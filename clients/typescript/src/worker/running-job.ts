@@ -62,6 +62,7 @@ class RunningJob implements ActiveJob {
   readonly timeoutAt: Date | undefined;
   readonly #run: Run;
   readonly #context = handlerContext();
+  #hasWarned = false;
   // Made on first use, because most handlers need none of them.
   #madeJournal: Journal | undefined;
   #madeDurable: Durable | undefined;
@@ -127,7 +128,12 @@ class RunningJob implements ActiveJob {
     const run = this.#run;
     const { attempt } = run;
     // A try that has failed or timed out may go on, and must not write into the next.
-    if (isInFailedTry(attempt)) return Promise.resolve();
+    if (isInFailedTry(attempt)) {
+      if (!this.#hasWarned)
+        run.queueWorker.link.logger.warn(`${this.id}: an ended try of a step still emits events, which are ignored`);
+      this.#hasWarned = true;
+      return Promise.resolve();
+    }
     if (attempt.lost || (run.hasEnded && !isInRunningStep(attempt)))
       return run.track(
         () => run.check(),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Claimant;
 use crate::model::steps::MAX_SAVED_NAME;
-use crate::model::stream::{Chunk, ChunkKind, EventList, MAX_COUNT, PAGE_BYTES};
+use crate::model::stream::{CONCURRENT, Chunk, ChunkKind, EventList, MAX_COUNT, PAGE_BYTES};
 use crate::model::{MAX_PER_CALL, bounded};
 use crate::value::{Error, JobId, Json, Name, Namespace, Result, check_size};
 
@@ -31,7 +31,7 @@ pub struct StreamBatch {
 pub struct Rewind {
     /// The step's id. It is empty for the handler itself.
     pub step: String,
-    /// The run has left the path of the earlier ones after this many of the step's marks, so the later ones do not count.
+    /// The run has left the path of the earlier ones after this many of the step's keys, so the later ones do not count.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep: Option<usize>,
 }
@@ -53,10 +53,34 @@ pub struct StreamItem {
     /// `step:COUNT:NAME`, and a wait's is as in the known answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
+    /// Whether another branch has a call open at that mark. A later run may then come to it after other events.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub concurrent: bool,
 }
 
-/// For each step that runs again: the keys of its marks that stand. Its events before the last of them are in the stream.
-pub type Marks = BTreeMap<String, Vec<String>>;
+/// For each step that runs again, what stands of its events.
+pub type Marks = BTreeMap<String, Kept>;
+
+/// The events of one step that its code must not emit again.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Kept {
+    /// The keys of the marks that are not concurrent. All events before the last of these calls are in the stream.
+    pub keys: Vec<String>,
+    /// The later events that concurrent marks have kept.
+    pub events: Vec<KeptEvent>,
+}
+
+/// An event that a later run recognises by its name and its value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct KeptEvent {
+    /// Its name.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub stream: Option<Name>,
+    /// Its value.
+    pub value: Json,
+}
 
 impl StreamBatch {
     /// Validates the batch, and converts its items.
@@ -66,7 +90,7 @@ impl StreamBatch {
         }
         check_size("number of events", self.items.iter().map(|item| item.values.len().max(1)).sum(), MAX_PER_CALL)?;
         let mut chunks = Vec::new();
-        for StreamItem { step, stream, values, before } in &self.items {
+        for StreamItem { step, stream, values, before, concurrent } in &self.items {
             check_text("step", step, MAX_SAVED_NAME)?;
             let chunk = |kind, count, body| Chunk { kind, step: step.clone(), count, body };
             let mut rest = values.as_slice();
@@ -76,7 +100,7 @@ impl StreamBatch {
             }
             if let Some(key) = before {
                 check_text("before", key, MAX_KEY)?;
-                chunks.push(chunk(ChunkKind::Mark, 1, key.clone()));
+                chunks.push(chunk(ChunkKind::Mark, 1, format!("{}{key}", if *concurrent { CONCURRENT } else { "" })));
             }
         }
         Ok(chunks)

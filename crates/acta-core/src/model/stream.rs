@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::value::{Error, Family, JobId, Name, Namespace};
+use crate::value::{Error, Family, JobId, Json, Name, Namespace};
 
 /// The largest [size](Chunk::size) of one job's stream.
 pub const MAX_BYTES: usize = 256 << 20;
@@ -35,6 +35,9 @@ impl ChunkKind {
         [Self::Events, Self::Mark, Self::Reset].into_iter().find(|kind| *kind as i16 == code)
     }
 }
+
+/// Precedes the key in a mark that was made while another branch had a call open.
+pub const CONCURRENT: &str = "~";
 
 /// Consecutive events of one step and one name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -93,6 +96,15 @@ pub struct StoredChunk {
 }
 
 impl StoredChunk {
+    /// Its events. A mark and a reset have none.
+    pub fn events(&self) -> Result<EventList<Vec<Json>>, Error> {
+        if self.chunk.kind != ChunkKind::Events {
+            return Ok(EventList { stream: None, values: Vec::new() });
+        }
+        serde_json::from_str(&self.chunk.body)
+            .map_err(|error| Error::Unreadable { place: format!("the stream of {}", self.job), why: error.to_string() })
+    }
+
     /// The first of its numbers.
     pub fn first(&self) -> u64 {
         self.number + 1 - u64::from(self.chunk.count)

@@ -3,18 +3,18 @@
 use super::{Rows, Rules};
 use crate::interface::{Append, StreamOf};
 use crate::model::stream::{self, ChunkKind, MAX_BYTES, StoredChunk};
-use crate::value::Result;
+use crate::value::{Result, Timestamp};
 
 impl<R: Rows> Rules<'_, R> {
-    /// Checks the claim, and notes in the job that it has a stream. Returns that stream and the claim's fence.
-    pub fn open_stream(&mut self, append: &Append) -> Result<(StreamOf, u64)> {
+    /// Checks the claim, and notes in the job that it has a stream. Returns that stream, the claim's fence and the time.
+    pub fn open_stream(&mut self, append: &Append) -> Result<(StreamOf, u64, Timestamp)> {
         let (row, job) = self.held(&append.id, &append.claimant)?;
         let root = match (self.rows.outline(row)?.stream_root(), &append.root) {
             (Some(root), _) => root.clone(),
             (None, Some(root)) => self.rows.save_stream_root(row, root).map(|()| root.clone())?,
             (None, None) => return Err(stream::unopened()),
         };
-        Ok((StreamOf { root, job: Some((row, append.id.clone())) }, job.fence))
+        Ok((StreamOf { root, job: Some((row, append.id.clone())) }, job.fence, self.now))
     }
 }
 
@@ -25,6 +25,9 @@ pub struct StreamEnd {
     pub last: Option<StoredChunk>,
     /// The last number of the job's family.
     pub number: u64,
+    /// New numbers are also beyond this time in microseconds. Readers may have had higher ones than `number`, from a job
+    /// that has been deleted since, or before a backup was restored.
+    pub now: Timestamp,
 }
 
 impl StreamEnd {
@@ -41,7 +44,8 @@ impl StreamEnd {
         if total > MAX_BYTES {
             return Err(stream::full(&id));
         }
-        let (mut placed, mut number) = (Vec::<StoredChunk>::with_capacity(chunks.len()), self.number);
+        let floor = u64::try_from(self.now.as_millis()).unwrap_or_default() * 1_000;
+        let (mut placed, mut number) = (Vec::<StoredChunk>::with_capacity(chunks.len()), self.number.max(floor));
         for chunk in chunks {
             let continues = placed.last().or(self.last.as_ref()).is_some_and(|previous| {
                 [previous.chunk.kind, chunk.kind] == [ChunkKind::Events; 2] && previous.chunk.step == chunk.step

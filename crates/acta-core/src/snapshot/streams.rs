@@ -50,11 +50,10 @@ impl FamilyStream {
 impl<K: SnapshotBackend> SnapshotStore<K> {
     /// The job is saved first, so that a crash leaves no chunks that it does not tell of.
     pub(super) fn append_stream(&mut self, append: Append) -> Result<JobId> {
-        self.keeper.view_common()?.format.check_streams()?;
-        let (stream, fence) = self.on(&append.namespace, |rules| rules.open_stream(&append))?;
+        let (stream, fence, now) = self.on(&append.namespace, |rules| rules.open_stream(&append))?;
         let family = self.keeper.stream(&stream.root)?;
         let number = family.0.last_key_value().map_or(0, |(number, _)| *number);
-        let end = StreamEnd { last: family.after(&stream, 0).next_back().cloned(), number };
+        let end = StreamEnd { last: family.after(&stream, 0).next_back().cloned(), number, now };
         if !append.chunks.is_empty() && !end.has(fence, &append) {
             let void = append.chunks.iter().flat_map(|chunk| family.void_by(&append.id, chunk));
             let freed = void.map(|stored| stored.chunk.size()).sum();

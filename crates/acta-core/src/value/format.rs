@@ -93,7 +93,7 @@ impl Format {
         })
     }
 
-    /// Refuses a stream while release 0.5 may use the ledger, and would leave the stream behind when it deletes the job.
+    /// Refuses a stream while release 0.5 may use the ledger. It would neither reset a stream nor delete it with its job.
     #[doc(hidden)]
     pub fn check_streams(self) -> Result<()> {
         const WITH_STREAMS: u32 = 25;
@@ -101,7 +101,7 @@ impl Format {
             return Ok(());
         }
         Err(Error::conflict(
-            "a job cannot emit events while the ledger admits an older release, which would not delete them with the job; \
+            "a job cannot emit events while the ledger admits an older release, which would leave them behind; \
              run `orchestrator migrate --finalize`",
         ))
     }

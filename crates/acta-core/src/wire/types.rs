@@ -6,9 +6,9 @@ use std::sync::{Mutex, PoisonError};
 use super::{Fields, Object, Wire, encode_by_serde, malformed};
 use crate::interface::{
     Action, Amendment, Beat, ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Failure, FailurePage, Found, Heartbeats,
-    Interruption, JobBatch, JobFilter, JobQuery, JobUpdate, LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery,
-    OpenFailure, Operated, Outcome, Overview, Page, QueueFilter, Relation, Report, Restart, SettleAnswer, Settlement,
-    Spawn, Spawned, StreamBatch, Take, Wave,
+    Interruption, JobBatch, JobFilter, JobQuery, JobUpdate, Kept, LaneFilter, Life, LifeParts, Link, LinkPage,
+    LinkQuery, OpenFailure, Operated, Outcome, Overview, Page, QueueFilter, Relation, Report, Restart, SettleAnswer,
+    Settlement, Spawn, Spawned, StreamBatch, Take, Wave,
 };
 use crate::model::{
     Activity, Attributes, Backoff, Blocker, Cause, CauseCode, ChildCounts, Dedup, Definition, Detail, Diagnosis, Entry,
@@ -24,7 +24,7 @@ use crate::value::{
 wire_by_serde! {
     Attachment, AttachmentId, Backoff, ChildCounts, Definition, Entry, FailureKind, FileName, Flow, Gate, HolderId,
     JobId, Label, Life, LifeParts, LinkStatus, Name, Namespace, QueueConfig, QueueSettings, Quota, Registered, Span, Spawned, State,
-    StreamBatch, Suspension, Traceparent, WorkerInfo,
+    Kept, StreamBatch, Suspension, Traceparent, WorkerInfo,
 }
 
 wire_structs! {

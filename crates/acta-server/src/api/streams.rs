@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use acta::internal::{Feed, StreamPage};
-use acta_core::interface::{Marks, Rewind, StreamBatch, StreamItem};
+use acta_core::interface::{Kept, Marks, Rewind, StreamBatch, StreamItem};
 use acta_core::model::{MAX_PER_CALL, bounded};
 use acta_core::{Label, Span};
 use axum::Json;
@@ -69,8 +69,8 @@ struct Emit {
 
 #[derive(Serialize, ToSchema)]
 struct Emitted {
-    /// After batch 1 or a rewind, by step: the keys of the marks that stand. Do not emit the events before them again.
-    #[schema(value_type = BTreeMap<String, Vec<String>>)]
+    /// After batch 1 or a rewind, by step: the events that stand. Do not emit them again.
+    #[schema(value_type = BTreeMap<String, Kept>)]
     marks: Marks,
 }
 

@@ -205,7 +205,7 @@ impl Store for PostgresStore {
     }
 
     async fn import_stream(&self, stream: StreamOf, chunks: Vec<StoredChunk>) -> Result<()> {
-        let import = move |session: &session::Session| streams::import(session, &stream, &chunks);
+        let import = move |session: &super::session::Session| streams::import(session, &stream, &chunks);
         self.db.write_as(connection::capacity::Call::Other, import).await
     }
 

@@ -36,11 +36,13 @@ fn family_end(db: &Db, root: &JobId) -> Result<u64> {
 
 pub(super) fn append(session: &mut Session<'_>, append: Append) -> Result<JobId> {
     session.check_open()?;
-    session.format()?.check_streams()?;
-    let (stream, fence) = existing(session, &append.namespace, |rules| rules.open_stream(&append))?;
+    let (stream, fence, now) = existing(session, &append.namespace, |rules| rules.open_stream(&append))?;
     let (db, job) = (session.db, row_of(&stream));
-    let end =
-        StreamEnd { last: db.first(statement!("last_chunk"), [job], chunk)?, number: family_end(db, &stream.root)? };
+    let end = StreamEnd {
+        last: db.first(statement!("last_chunk"), [job], chunk)?,
+        number: family_end(db, &stream.root)?,
+        now,
+    };
     if !end.has(fence, &append) {
         let mut freed = 0;
         for (from, reset) in append.chunks.iter().filter_map(|chunk| Some((chunk.voids_from()?, chunk))) {

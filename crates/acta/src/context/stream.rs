@@ -16,12 +16,15 @@ use crate::ops::streams::emitter::Emitter;
 /// Emits events under one name. See [`Context::stream`].
 ///
 /// A task that a step has spawned cannot tell which step it serves. So make the handle inside the step, and move it there.
+/// Once that step is tried again, the task's events are ignored.
 #[derive(Clone, Debug)]
 pub struct Stream {
     context: Context,
-    name: Option<String>,
+    name: String,
     /// The steps around the place where it was made.
     within: Vec<String>,
+    /// Stands for their tries at that time.
+    tries: u32,
 }
 
 impl Stream {
@@ -30,7 +33,7 @@ impl Stream {
         &self,
         value: &T,
     ) -> impl Future<Output = Result<(), JobError>> + Send + use<'_, T> {
-        self.context.emit_as(self.name.as_deref(), &self.within, encode(value))
+        self.context.emit_as(Some(self), encode(value))
     }
 }
 
@@ -55,12 +58,13 @@ impl Context {
         &self,
         value: &T,
     ) -> impl Future<Output = Result<(), JobError>> + Send + use<'_, T> {
-        self.emit_as(None, &[], encode(value))
+        self.emit_as(None, encode(value))
     }
 
     /// A handle for events with this name, which follows the rules of a queue's name.
     pub fn stream(&self, name: &str) -> Stream {
-        Stream { context: self.clone(), name: Some(name.into()), within: within() }
+        let within = within();
+        Stream { context: self.clone(), name: name.into(), tries: self.emitter().tries_of(&within), within }
     }
 
     /// Waits until the ledger has all events so far. On SQLite, call it before a transaction that completes the job.
@@ -69,29 +73,27 @@ impl Context {
         self.write_events().await.map_err(|error| self.halt(refusal(error)))
     }
 
-    async fn emit_as(
-        &self,
-        name: Option<&str>,
-        made_in: &[String],
-        value: Result<Json, Error>,
-    ) -> Result<(), JobError> {
+    /// A refusal halts the run, because a spawned task would hardly pass it on.
+    async fn emit_as(&self, handle: Option<&Stream>, value: Result<Json, Error>) -> Result<(), JobError> {
         self.check_not_halted()?;
-        let name = name.map(|name| Name::new("stream", name)).transpose().map_err(refusal)?;
-        let within = self.steps_of_event(made_in).map_err(refusal)?;
-        self.inner.has_new_events.store(true, Relaxed);
-        match self.emitter().emit(&within, name, value.map_err(refusal)?) {
-            Ok(true) => Box::pin(self.write_events()).await.map_err(|error| self.halt(refusal(error))),
-            Ok(false) => Ok(()),
-            Err(error) => Err(self.halt(refusal(error))),
-        }
+        let added = async {
+            let name = handle.map(|handle| Name::new("stream", &handle.name)).transpose()?;
+            let Some(within) = self.steps_of_event(handle)? else { return Ok(()) };
+            self.inner.has_new_events.store(true, Relaxed);
+            if self.emitter().emit(&within, name, &value?)? { Box::pin(self.write_events()).await } else { Ok(()) }
+        };
+        added.await.map_err(|error| self.halt(refusal(error)))
     }
 
-    /// The steps that an event belongs to.
-    fn steps_of_event(&self, made_in: &[String]) -> Result<Vec<String>, Error> {
+    /// The steps that an event belongs to, unless it is left over from an earlier try.
+    fn steps_of_event(&self, handle: Option<&Stream>) -> Result<Option<Vec<String>>, Error> {
         let (mut steps, run) = (within(), self.run());
         let refuse = |why| Err(Error::invalid("event", "…", why));
         if steps.is_empty() && tokio::task::try_id() != self.inner.task {
-            steps = made_in.into();
+            steps = handle.map_or_default(|handle| handle.within.clone());
+            if handle.is_some_and(|handle| handle.tries != self.emitter().tries_of(&steps)) {
+                return Ok(None);
+            }
             if steps.is_empty() && !run.working.is_empty() {
                 return refuse(
                     "comes from a task that may serve a step; call `context.stream` inside the step, and move that",
@@ -101,7 +103,7 @@ impl Context {
         if steps.iter().any(|step| run.working.get(step).is_some_and(|step| step.locks_ledger)) {
             return refuse("cannot be written while its step's transaction locks the ledger; emit it after the commit");
         }
-        Ok(steps)
+        Ok(Some(steps))
     }
 
     fn emitter(&self) -> &Emitter {
@@ -126,11 +128,9 @@ impl Context {
         let open = Arc::clone(&self.inner.open_calls);
         if let Some(emitter) = self.inner.emitter.get() {
             let within = within();
-            let is_alone = Arc::strong_count(&open) == within.len() + 2;
-            if is_alone && tokio::task::try_id() == self.inner.task {
-                let key = key();
-                emitter.note(|outgoing| outgoing.call(within.last().map_or("", String::as_str), key));
-            }
+            let is_alone = Arc::strong_count(&open) == within.len() + 2 && tokio::task::try_id() == self.inner.task;
+            let key = key();
+            emitter.note(|outgoing| outgoing.call(within.last().map_or("", String::as_str), key, is_alone));
         }
         open
     }
@@ -138,7 +138,7 @@ impl Context {
     /// Before each try of a step.
     pub(super) async fn begin_events(&self, within: &[String], step: &str) -> Result<(), JobError> {
         let outer = within.last().map_or("", String::as_str);
-        if self.inner.emitter.get().is_some_and(|emitter| emitter.note(|outgoing| outgoing.begin_try(outer, step))) {
+        if self.inner.emitter.get().is_some_and(|emitter| emitter.begin_try(outer, step)) {
             self.write_events().await.map_err(|error| self.halt(refusal(error)))?;
         }
         Ok(())

@@ -31,6 +31,10 @@ on_every_provider! {
     an_outage_loses_and_repeats_nothing,
     an_event_that_is_too_large_fails_the_job_for_good,
     a_spawned_task_emits_into_the_step_that_made_its_handle,
+    an_event_from_a_task_without_a_handle_fails_the_job,
+    the_events_of_parallel_branches_keep_their_places,
+    parallel_events_that_a_replay_does_not_repeat_are_replaced,
+    a_reader_misses_nothing_after_the_latest_events_were_erased_with_a_child,
 }
 
 /// What a page that follows a job has.
@@ -271,14 +275,14 @@ async fn a_worker_that_has_lost_its_claim_cannot_write(bench: Bench) {
     let (id, mut reader) = (add(&bench).await, Reader::default());
     let (queue, job) = claim(&bench, &id).await;
     let stale = Emitter::new(&bench.direct, &queue, &job);
-    stale.emit(&[], None, json(r#""old""#)).unwrap();
+    stale.emit(&[], None, &json(r#""old""#)).unwrap();
     stale.flush().await.unwrap();
     reader.expect(&bench, &id, "old").await;
     while bench.state(&id).await != State::Succeeded {
         bench.pass(3_600);
         drain(worker(&bench).handle(async |_: Order, context: Context| say(&context, "new").await)).await;
     }
-    stale.emit(&[], None, json(r#""late""#)).unwrap();
+    stale.emit(&[], None, &json(r#""late""#)).unwrap();
     assert!(stale.flush().await.unwrap_err().is_lease_lost());
     reader.expect(&bench, &id, "new").await;
 }
@@ -389,15 +393,99 @@ async fn an_event_that_is_too_large_fails_the_job_for_good(bench: Bench) {
 async fn a_spawned_task_emits_into_the_step_that_made_its_handle(bench: Bench) {
     let id = add(&bench).await;
     drain(worker(&bench).handle(async |_: Order, context: Context| {
+        let handles = std::sync::Mutex::new(Vec::new());
         let work = async || {
-            let (tokens, stranger) = (context.stream("tokens"), context.clone());
-            tokio::spawn(async move { tokens.emit("a").await }).await.unwrap()?;
-            Ok(format!("{:?}", tokio::spawn(async move { stranger.emit("b").await }).await.unwrap().unwrap_err()))
+            handles.lock().unwrap().push(context.stream("tokens"));
+            let all = handles.lock().unwrap().clone();
+            let is_first = all.len() == 1;
+            for (number, tokens) in (1..).zip(all) {
+                tokio::spawn(async move { tokens.emit(&format!("try-{number}")).await }).await.unwrap()?;
+            }
+            if is_first { Err(JobError::system("it broke")) } else { Ok(()) }
+        };
+        context.prepare_step("llm").max_attempts(2).backoff(Backoff::None).run(work).await
+    }))
+    .await;
+    Reader::default().expect(&bench, &id, "try-2").await;
+    assert_eq!(feed(&bench, &id, None).await[0]["step"], "llm");
+}
+
+async fn an_event_from_a_task_without_a_handle_fails_the_job(bench: Bench) {
+    let id = add(&bench).await;
+    drain(worker(&bench).handle(async |_: Order, context: Context| {
+        let work = async || {
+            let stranger = context.clone();
+            Ok(tokio::spawn(async move { stranger.emit("b").await }).await.unwrap().is_ok())
         };
         context.step("llm", work).await
     }))
     .await;
-    let events = feed(&bench, &id, None).await;
-    assert_eq!(json!([events[0]["step"], events[0]["value"]]), json!(["llm", "a"]));
-    assert!(events[1]["output"].as_str().unwrap().contains("call `context.stream` inside the step"), "{events:?}");
+    let end = feed(&bench, &id, None).await.remove(0);
+    assert!(end["error"]["message"].as_str().unwrap().contains("call `context.stream` inside the step"), "{end}");
+}
+
+/// One branch awaits an approval, while the other works in turns.
+async fn branches(context: Context, note: String) -> Result<(), JobError> {
+    let approval = async {
+        context.named("approval").wait_signal::<()>("go", None).await?;
+        say(&context, "approved").await
+    };
+    let turns = async {
+        for turn in ["1", "2"] {
+            step(&context, "turn", turn).await?;
+            say(&context, &note).await?;
+            context.named("rest").sleep(Duration::from_mins(1)).await?;
+        }
+        Ok(())
+    };
+    let (approved, worked) = tokio::join!(approval, turns);
+    approved.and(worked)
+}
+
+async fn the_events_of_parallel_branches_keep_their_places(bench: Bench) {
+    let (id, mut reader) = (add(&bench).await, Reader::default());
+    let run = async || drain(worker(&bench).handle(|_: Order, context| branches(context, ";".into()))).await;
+    for text in ["1 ;", "1 ; 2 ;"] {
+        bench.pass(61);
+        run().await;
+        reader.expect(&bench, &id, text).await;
+    }
+    bench.direct.signal(&id, "go", &()).await.unwrap();
+    for _ in 0..2 {
+        run().await;
+        reader.expect(&bench, &id, "1 ; 2 ; approved").await;
+        bench.pass(61);
+    }
+    assert_eq!((reader.resets, bench.state(&id).await), (0, State::Succeeded));
+}
+
+async fn parallel_events_that_a_replay_does_not_repeat_are_replaced(bench: Bench) {
+    let (id, mut reader) = (add(&bench).await, Reader::default());
+    for (note, text) in [("old", "1 old"), ("new", "1 2 new new")] {
+        drain(worker(&bench).handle(move |_: Order, context| branches(context, note.into()))).await;
+        reader.expect(&bench, &id, text).await;
+        bench.pass(61);
+    }
+}
+
+async fn a_reader_misses_nothing_after_the_latest_events_were_erased_with_a_child(bench: Bench) {
+    let handler = async |order: Order, context: Context| {
+        if order.number == 2 {
+            return say(&context, "a b c").await;
+        }
+        if context.fence() > 2 {
+            return say(&context, "again").await;
+        }
+        context.spawn("child", &[Order::new(2)]).await?;
+        context.named("child").wait_for_children().await?;
+        Err(JobError::business("wrong", "it is wrong"))
+    };
+    let (id, mut reader, jobs) = (add(&bench).await, Reader::default(), bench.direct.jobs());
+    drain(worker(&bench).concurrency(1).handle(handler)).await;
+    let child = json!(reader.read_on(&bench.direct, &id, true).await.events[0])["job"].clone();
+    jobs.apply(&id, JobAction::restart(Restart::default().keeping_steps(false))).await.unwrap();
+    jobs.erase(&JobId::new(child.as_str().unwrap()).unwrap()).await.unwrap();
+    bench.pass(1);
+    drain(worker(&bench).handle(handler)).await;
+    assert_eq!(reader.read_on(&bench.direct, &id, true).await.text(), "a b c again");
 }

@@ -84,7 +84,7 @@ impl<'a> StreamFile<'a> {
             self.emit_lines()
         };
         let read = rest.await;
-        self.emitter.note(|outgoing| outgoing.call("", format!("{PHASE_MARK}{phase}")));
+        self.emitter.note(|outgoing| outgoing.call("", format!("{PHASE_MARK}{phase}"), true));
         let Err(error) = self.flush().await.and(read) else { return outcome };
         let message = format!("cannot emit the events in ACTA_STREAM_FILE: {}", super::refusal(self.ledger, &error));
         log(&message);
@@ -136,7 +136,7 @@ impl<'a> StreamFile<'a> {
             if !line.is_empty() {
                 let place = || format!(r#"line {} must be like {{"value": "text", "stream": "name"}}"#, self.lines);
                 let Line { value, stream } = serde_json::from_str(line).with_context(place)?;
-                self.emitter.emit(&[], stream, Json::new(self.secrets.mask_json(value.as_str()))?)?;
+                self.emitter.emit(&[], stream, &Json::new(self.secrets.mask_json(value.as_str()))?)?;
             }
         }
         ensure!(self.unfinished.len() <= MAX_LINE_BYTES, "line {} is longer than 1 MiB", self.lines + 1);

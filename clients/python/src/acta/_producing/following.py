@@ -11,7 +11,7 @@ from .._model.wire import FOREVER, Duration, duration, job_path, seconds
 from .._runtime.clock import monotonic
 
 # How long the server may hold a request. Windows cannot interrupt a blocked read, so there this also delays Ctrl+C.
-_HOLD = 2.0 if sys.platform == "win32" else 15.0
+HOLD = 2.0 if sys.platform == "win32" else 15.0
 # How long after the caller's timeout the answer to a held request may arrive.
 _HOLD_GRACE = 0.5
 # However short its timeout, a caller gets this long to find a job finished.
@@ -24,10 +24,6 @@ _MAX_PAUSE = 1.0
 
 def has_finished(job: Job) -> bool:
     return job.state in ("succeeded", "failed", "cancelled")
-
-
-def max_hold(request_timeout: float | None) -> float:
-    return min(_HOLD, (request_timeout or FOREVER) / 2)
 
 
 def within_wait(request: Request, started: float, limit: float) -> Request:
@@ -57,7 +53,7 @@ class Follower:
         self._headers = headers or {}
         self._limit = seconds("timeout", timeout)
         self._start = monotonic() if started is None else started
-        self._max_hold = max_hold(request_timeout)
+        self._max_hold = min(HOLD, (request_timeout or FOREVER) / 2)
         self._job: Job | None = None
         # Changes with the job's state, attempts and progress.
         self._version: str | None = None

@@ -9,11 +9,13 @@ from .._model.request import Operation, Pause, Request
 from .._model.stream import StreamEvent
 from .._model.wire import FOREVER, Duration, duration, fields, job_path, seconds
 from .._runtime.clock import monotonic
-from .following import max_hold, within_wait
+from .following import HOLD, within_wait
 from .keys import Target, on_job
 
 # Between the polls of a reader that cannot wait on the server.
 _PAUSE = 0.1
+# After a wait without events, the next is this much longer. That is still within the minute that proxies allow.
+_IDLE_FACTOR = 3
 
 
 class StreamReader:
@@ -35,7 +37,7 @@ class StreamReader:
         self._children = "true" if children else None
         self._limit = None if timeout is None else seconds("timeout", timeout)
         self._start = monotonic()
-        self._max_hold = max_hold(request_timeout)
+        self.max_hold = (request_timeout or FOREVER) / 2
         self._id: str | None = None
         self._has_caught_up = False
         self._is_claimed = False
@@ -53,7 +55,8 @@ class StreamReader:
         if not (may_hold := (yield pause)) and self._has_caught_up:
             pause.seconds = min(_PAUSE, left)
             yield pause
-        return (yield from self._read(self._id, min(self._max_hold, left) if may_hold else 0))
+        hold = min(HOLD * (_IDLE_FACTOR if self._has_caught_up else 1), self.max_hold, left)
+        return (yield from self._read(self._id, hold if may_hold else 0))
 
     def decrypt(self, raw: dict[str, Any]) -> dict[str, Any]:
         for name in ("value", "output"):

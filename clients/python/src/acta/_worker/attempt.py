@@ -24,11 +24,12 @@ from .._model.errors import (
     LoopEnded,
     Suspend,
     Unavailable,
+    Undecryptable,
     UnsavableResult,
     ungroup,
 )
 from .._model.job import Job
-from .._model.json import UNENCODABLE
+from .._model.json import UNENCODABLE, encode
 from .._model.request import Operation, Response
 from .._model.wire import FOREVER, job_path, parse_time, utc_text
 from .._runtime.clock import monotonic
@@ -40,7 +41,7 @@ from .branches import AsyncCalls
 from .facts import Facts, Observed, Origin, StopCause, origin_of, span
 from .failure_log import FailureLog
 from .outcome import CANCELLED, RELEASE, STOPPED, Outcome, from_exception, success
-from .outgoing import Batch, Marks, Outgoing
+from .outgoing import Batch, Identity, Marks, Outgoing
 from .replay_order import ReplayOrder
 from .stalls import stalls
 from .waits.history import History, Scope
@@ -508,12 +509,18 @@ class Attempt(Job):
 
     def _write_events(self, batch: Batch) -> Marks:
         try:
-            marks: Marks = self._post("stream", batch).json()["marks"]
+            marks = self._post("stream", batch).json()["marks"]
         except ApiError as error:
             if error.status not in (400, 413):
                 raise
             raise self.refuse_stream(str(error)) from error
-        return marks
+        return {step: (kept["keys"], list(map(self._identify, kept["events"]))) for step, kept in marks.items()}
+
+    def _identify(self, event: dict[str, Any]) -> Identity:
+        """One that cannot be decrypted is not recognised, and so is replaced."""
+        with suppress(Undecryptable):
+            event["value"] = self.cipher.decrypt(event["value"])
+        return event["stream"], encode(event["value"])
 
     def refuse_stream(self, why: str) -> FinalFailure:
         """Another attempt would be refused too. Returns the error to raise."""

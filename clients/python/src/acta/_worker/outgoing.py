@@ -3,10 +3,13 @@
 Code outside steps runs again in a replay, and so does the code of a step around the calls inside it. A *mark* ties its
 events to the next call. A later run holds its events back until it has passed the last mark, and drops those that a
 mark covers.
+
+Parallel branches may come to a call after other events in each run. Such a mark is *concurrent*. A later run gets the
+events that it has kept, and recognises them by their values.
 """
 
 import threading
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import count
@@ -18,13 +21,17 @@ _BUFFER_BYTES = 512 << 10
 _EVENT_BYTES = 64
 
 Batch = dict[str, Any]
-Marks = dict[str, list[str]]
+# An event's name, and its JSON before encryption.
+Identity = tuple[str | None, bytes]
+# For each step that runs again: the keys of its marks, and its later events that concurrent marks have kept.
+Marks = dict[str, tuple[list[str], list[Identity]]]
 
 
 class Event(NamedTuple):
     stream: str | None
     value: Any
     size: int
+    plain: bytes
 
 
 @dataclass(slots=True)
@@ -34,13 +41,27 @@ class _Scope:
     # The keys of the marks that it has yet to pass.
     ahead: list[str] = field(default_factory=list)
     passed: int = 0
-    # Its events since it passed a mark, while more are ahead.
+    # The events after the last of those marks that are in the stream, and that it has yet to emit.
+    kept: Counter[Identity] = field(default_factory=Counter)
+    # Its events since it passed a mark, while a mark or a kept event is ahead.
     held: list[Event] = field(default_factory=list)
     # Whether it has sent events since its last mark.
     needs_mark: bool = False
     # Whether another try would have anything to make void, or marks to pass.
     is_used: bool = False
     has_marks: bool = False
+
+    def holds_back(self, event: Event) -> bool:
+        if not (self.ahead or self.kept):
+            return False
+        self.held.append(event)
+        if self.ahead or (identity := (event.stream, event.plain)) not in self.kept:
+            return bool(self.ahead)
+        if (others := self.kept.pop(identity) - 1) > 0:
+            self.kept[identity] = others
+        elif not self.kept:
+            self.held.clear()
+        return True
 
 
 class Outgoing:
@@ -53,6 +74,7 @@ class Outgoing:
         self.event_numbers = count(1)
         # Held while a background thread is sending, or about to.
         self.has_sender = threading.Lock()
+        self.has_warned = False
         self._scopes: defaultdict[str, _Scope] = defaultdict(_Scope)
         self._unsent: deque[Batch] = deque()
         self._sizes: deque[int] = deque()
@@ -75,40 +97,38 @@ class Outgoing:
         with self._lock:
             for each in within:
                 self._scopes[each].is_used = True
-            if self._scopes[step].ahead:
-                self._scopes[step].held.append(event)
-            else:
+            if not self._scopes[step].holds_back(event):
                 self._push(step, event)
             return sum(self._sizes) >= _BUFFER_BYTES
 
-    def call(self, step: str, key: str) -> None:
-        """A step, a spawn or a wait is called directly inside `step`, while no other branch has one open."""
+    def call(self, step: str, key: str, is_alone: bool) -> None:
+        """A step, a spawn or a wait is called directly inside `step`. It `is_alone` if no other branch has one open."""
         with self._lock:
             scope = self._scopes[step]
             if key in scope.ahead:
                 passed = scope.ahead.index(key) + 1
                 del scope.ahead[:passed], scope.held[:]
                 scope.passed += passed
-                scope.is_used = scope.has_marks = True
+                scope.is_used = True
             elif scope.needs_mark:
                 scope.needs_mark, scope.has_marks = False, True
-                self._items_for(0).append({"step": step, "before": key})
+                self._items_for(0).append({"step": step, "before": key, "concurrent": not is_alone or bool(scope.kept)})
 
     def begin_try(self, outer: str, step: str) -> bool:
         """The function of `step` begins. Returns whether it must wait for a flush, whose answer has its marks."""
-        self.leave_path(outer)
+        if outer in self._scopes and self._scopes[outer].ahead:
+            self.leave_path(outer)
         with self._lock:
             if step not in self._scopes or not self._scopes[step].is_used:
                 return False
             self._begin_batch(rewind={"step": step})
-            scope = self._scopes.pop(step)
-            return scope.has_marks or bool(scope.ahead)
+            return self._scopes.pop(step).has_marks
 
     def leave_path(self, step: str) -> None:
-        """`step` does something new, or ends. If marks are ahead, the code has changed since they were written."""
+        """`step` ends. If a mark or a kept event is still ahead, the code has changed since that was written."""
         with self._lock:
-            if (scope := self._scopes.get(step)) and scope.ahead:
-                held, scope.ahead, scope.held = scope.held, [], []
+            if (scope := self._scopes.get(step)) and (scope.ahead or scope.kept):
+                held, scope.ahead, scope.kept, scope.held = scope.held, [], Counter(), []
                 self._begin_batch(rewind={"step": step, "keep": scope.passed})
                 for event in held:
                     self._push(step, event)
@@ -128,9 +148,10 @@ class Outgoing:
             batch = self._unanswered
         marks, rewind = write(batch), batch.get("rewind")
         with self._lock:
-            for step, ahead in marks.items():
-                if ahead and rewind in (None, {"step": step}):
-                    self._scopes[step].ahead = ahead
+            for step, (keys, events) in marks.items():
+                if (keys or events) and rewind in (None, {"step": step}):
+                    scope = self._scopes[step]
+                    scope.ahead, scope.kept, scope.has_marks = keys, Counter(events), True
             self._written, self._unanswered = batch["batch"], None
 
     def _push(self, step: str, event: Event) -> None:

@@ -112,8 +112,8 @@ export class Calls {
     const use = this.forks.use(outer, name, performer.mayBeDetached);
     if (use.isShared || this.#open.has(key)) this.failWithClash(name);
     const start = { key, name, within, use, late: this.races.lateness(outer), runner: this.races.enter(outer) };
-    if (this.journal.openCalls++ === within.length)
-      run.emitter?.noteCall(within, `step:${this.#seriesOf(key).taken + 1}:${name}`);
+    const isAlone = this.journal.openCalls++ === within.length;
+    run.emitter?.noteCall(within, `step:${this.#seriesOf(key).taken + 1}:${name}`, isAlone);
     const ended = this.#make(start, performer).finally(() => {
       this.journal.openCalls--;
       this.#open.delete(key);

@@ -3,7 +3,7 @@
 import type { Cipher } from "../../encryption/cipher.js";
 import { handled } from "../../items/batch.js";
 import { ApiError, ValidationError } from "../../model/errors.js";
-import { encode } from "../../model/json.js";
+import { encode, encodeAnySize } from "../../model/json.js";
 import type { Wire } from "../../model/wire.js";
 import type { Attempt } from "../attempt.js";
 import { type Batch, formatItems, Outgoing } from "./outgoing.js";
@@ -37,15 +37,14 @@ export class Emitter {
     const { attempt } = this.run;
     // Each event has its own scope, or equal tokens would have equal ciphertext.
     const scope = `${attempt.id} event ${attempt.fence} ${++this.#events}`;
-    const json = this.cipher.encrypt("an event", encode("an event", value), scope);
-    this.#outgoing.emit(stepsOf(attempt), { stream, json });
+    const plain = encode("an event", value);
+    this.#outgoing.emit(stepsOf(attempt), { stream, json: this.cipher.encrypt("an event", plain, scope), plain });
     const written = this.flush();
     return this.#outgoing.isFull ? written : undefined;
   }
 
-  /** For a call that has no rival. Only such a call comes after the same events in every run. */
-  noteCall(within: string[], key: string): void {
-    this.#outgoing.call(within.at(-1) ?? "", key);
+  noteCall(within: string[], key: string, isAlone: boolean): void {
+    this.#outgoing.call(within.at(-1) ?? "", key, isAlone);
   }
 
   /** Before a step's function is called, or a spawn is made. */
@@ -76,6 +75,13 @@ export class Emitter {
 
   async #write(batch: Batch): Promise<void> {
     const sent = this.post({ batch: batch.batch, rewind: batch.rewind }, formatItems(batch));
-    this.#outgoing.hear(batch, (await sent.catch((error: unknown) => this.refuse(error))).marks);
+    const { marks } = await sent.catch((error: unknown) => this.refuse(error));
+    // An event that cannot be decrypted is not recognised, and so is replaced.
+    const identify = ({ stream, value }: Wire<"KeptEvent">) => ({
+      stream: stream ?? undefined,
+      plain: encodeAnySize("an event", this.cipher.tryDecrypt(value)),
+    });
+    for (const [step, { keys, events }] of Object.entries(marks))
+      this.#outgoing.hear(batch, step, keys, events.map(identify));
   }
 }

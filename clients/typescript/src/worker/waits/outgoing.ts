@@ -3,6 +3,9 @@
 // Code outside steps runs again in a replay, and so does the code of a step around the calls inside it. A *mark* ties its
 // events to the next call. A later run holds its events back until it has passed the last mark, and drops those that a
 // mark covers.
+//
+// Parallel branches may come to a call after other events in each run. Such a mark is *concurrent*. A later run gets the
+// events that it has kept, and recognises them by their values.
 
 import { withMember } from "../../model/json.js";
 import type { Wire } from "../../model/wire.js";
@@ -15,13 +18,20 @@ const EVENT_BYTES = 64;
 export interface Event {
   stream: string | undefined;
   json: string;
+  /** Its JSON before encryption. */
+  plain: string;
 }
+
+type Identity = Pick<Event, "stream" | "plain">;
+
+const keyOf = ({ stream = "", plain }: Identity) => `${stream} ${plain}`;
 
 interface Item {
   step: string;
   stream?: string | undefined;
   values: string[];
   before?: string;
+  concurrent?: boolean;
 }
 
 export interface Batch {
@@ -36,13 +46,30 @@ class Scope {
   /** The keys of the marks that it has yet to pass. */
   ahead: string[] = [];
   passed = 0;
-  /** Its events since it passed a mark, while more are ahead. */
+  /** The events after the last of those marks that are in the stream, and that it has yet to emit. Each has its count. */
+  readonly kept = new Map<string, number>();
+  /** Its events since it passed a mark, while a mark or a kept event is ahead. */
   held: Event[] = [];
   /** Whether it has sent events since its last mark. */
   needsMark = false;
   /** Whether another try would have anything to make void, or marks to pass. */
   isUsed = false;
   hasMarks = false;
+
+  get isBehind(): boolean {
+    return this.ahead.length > 0 || this.kept.size > 0;
+  }
+
+  holdsBack(event: Event): boolean {
+    if (!this.isBehind) return false;
+    this.held.push(event);
+    if (this.ahead.length > 0) return true;
+    const [key, count = 0] = [keyOf(event), this.kept.get(keyOf(event))];
+    if (count > 1) this.kept.set(key, count - 1);
+    else this.kept.delete(key);
+    if (this.kept.size === 0) this.held = [];
+    return count > 0;
+  }
 }
 
 /** A step is named by its id, and the handler itself by the empty text. */
@@ -66,40 +93,39 @@ export class Outgoing {
   emit(within: string[], event: Event): void {
     for (const step of within) this.#scope(step).isUsed = true;
     const step = within.at(-1) ?? "";
-    const { ahead, held } = this.#scope(step);
-    if (ahead.length > 0) held.push(event);
-    else this.#push(step, event);
+    if (!this.#scope(step).holdsBack(event)) this.#push(step, event);
   }
 
-  /** A step, a spawn or a wait is called directly inside `step`, while no other branch has one open. */
-  call(step: string, key: string): void {
+  /** A step, a spawn or a wait is called directly inside `step`. It `isAlone` if no other branch has one open. */
+  call(step: string, key: string, isAlone: boolean): void {
     const scope = this.#scope(step);
     const passed = scope.ahead.indexOf(key) + 1;
     if (passed > 0) {
       scope.ahead.splice(0, passed);
       scope.passed += passed;
-      [scope.held, scope.isUsed, scope.hasMarks] = [[], true, true];
+      [scope.held, scope.isUsed] = [[], true];
     } else if (scope.needsMark) {
       [scope.needsMark, scope.hasMarks] = [false, true];
-      this.#itemsFor(0).push({ step, values: [], before: key });
+      this.#itemsFor(0).push({ step, values: [], before: key, concurrent: !isAlone || scope.kept.size > 0 });
     }
   }
 
   /** The function of `step` begins. Returns whether it must wait until all is sent, because the answer has its marks. */
   beginTry(outer: string, step: string): boolean {
-    this.leavePath(outer);
+    if (this.#scopes.get(outer)?.ahead.length) this.leavePath(outer);
     const scope = this.#scopes.get(step);
     if (!scope?.isUsed) return false;
     this.#beginBatch({ step });
     this.#scopes.delete(step);
-    return scope.hasMarks || scope.ahead.length > 0;
+    return scope.hasMarks;
   }
 
-  /** `step` does something new, or ends. If marks are ahead, the code has changed since they were written. */
+  /** `step` ends. If a mark or a kept event is still ahead, the code has changed since that was written. */
   leavePath(step: string): void {
     const scope = this.#scopes.get(step);
-    if (!scope?.ahead.length) return;
+    if (!scope?.isBehind) return;
     scope.ahead = [];
+    scope.kept.clear();
     this.#beginBatch({ step, keep: scope.passed });
     for (const event of scope.held.splice(0)) this.#push(step, event);
   }
@@ -111,12 +137,13 @@ export class Outgoing {
     return batch;
   }
 
-  /** Takes in the ledger's answer to a batch. */
-  hear({ rewind }: Batch, marks: Record<string, string[]>): void {
-    for (const [step, ahead] of Object.entries(marks)) {
-      const isAsked = !rewind || (rewind.step === step && rewind.keep === undefined);
-      if (isAsked && ahead.length > 0) this.#scope(step).ahead = ahead;
-    }
+  /** Takes in what the ledger's answer to a batch says about a step. */
+  hear({ rewind }: Batch, step: string, keys: string[], events: Identity[]): void {
+    const isAsked = !rewind || (rewind.step === step && rewind.keep === undefined);
+    if (!isAsked || keys.length + events.length === 0) return;
+    const scope = this.#scope(step);
+    [scope.ahead, scope.hasMarks] = [keys, true];
+    for (const key of events.map(keyOf)) scope.kept.set(key, (scope.kept.get(key) ?? 0) + 1);
   }
 
   #scope(step: string): Scope {

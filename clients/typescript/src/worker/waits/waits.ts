@@ -252,7 +252,8 @@ export class Waits {
       );
     }
     this.#open.set(identity, open);
-    if (this.journal.openCalls++ === 0) this.journal.run.emitter?.noteCall([], open.key);
+    const isAlone = this.journal.openCalls++ === 0;
+    this.journal.run.emitter?.noteCall([], open.key, isAlone);
     try {
       return await wait(use);
     } finally {

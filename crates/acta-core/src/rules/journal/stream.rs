@@ -1,25 +1,30 @@
 //! Which events of a job's stream stand, and which a new run or a new try emits again.
 
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
 
 use super::{Journal, Nesting, Replay};
-use crate::interface::{Marks, Rewind};
+use crate::interface::Rewind;
 use crate::model::steps::StepName;
-use crate::model::stream::{Chunk, ChunkKind, StoredChunk};
+use crate::model::stream::{CONCURRENT, Chunk, ChunkKind, StoredChunk};
 
 /// Precedes the number of a program's phase in the key of the mark at its end.
 pub const PHASE_MARK: &str = "phase:";
 
-/// The resets for a new run or, with `only`, for a part of a run. Also returns the marks that the run will pass.
+/// For each step that runs again: the keys of the marks that it will pass, and the numbers among which concurrent marks
+/// have kept later events.
+type Standing = BTreeMap<String, (Vec<String>, Range<u64>)>;
+
+/// The resets for a new run or, with `only`, for a part of a run, and what stands after them.
 ///
 /// The events of a step that has ended stand. So do those before a call that is saved, which later runs do not emit.
-pub fn rewind(landmarks: &[StoredChunk], journal: &Journal, only: Option<&Rewind>) -> (Vec<Chunk>, Marks) {
+pub fn rewind(landmarks: &[StoredChunk], journal: &Journal, only: Option<&Rewind>) -> (Vec<Chunk>, Standing) {
     let (saved, nesting) = (Saved::of(journal), Nesting::of(journal));
     let mut of_steps = BTreeMap::<&str, Vec<&StoredChunk>>::new();
     for landmark in landmarks {
         of_steps.entry(&landmark.chunk.step).or_default().push(landmark);
     }
-    let (mut resets, mut marks) = (Vec::new(), Marks::new());
+    let (mut resets, mut marks) = (Vec::new(), Standing::new());
     for (step, landmarks) in of_steps {
         let around = nesting.around(step);
         let is_meant = |only: &Rewind| only.step == step || (only.keep.is_none() && around.contains(&only.step));
@@ -28,15 +33,20 @@ pub fn rewind(landmarks: &[StoredChunk], journal: &Journal, only: Option<&Rewind
             continue;
         }
         let mut kept: Vec<_> = landmarks.iter().filter(|stored| stored.chunk.kind == ChunkKind::Mark).collect();
-        let valid = kept.iter().rposition(|mark| saved.has_call(step, &mark.chunk.body)).map_or(0, |last| last + 1);
-        kept.truncate(valid.min(only.and_then(|only| only.keep).unwrap_or(valid)));
-        let end = kept.last().map_or(0, |mark| mark.number);
-        if let Some(void) = landmarks.iter().find(|stored| stored.number > end) {
-            resets.push(Chunk { kind: ChunkKind::Reset, step: step.into(), count: 1, body: void.first().to_string() });
+        let is_saved = |mark: &StoredChunk| saved.has_call(step, mark.chunk.body.trim_start_matches(CONCURRENT));
+        let last_saved = kept.iter().rfind(|mark| is_saved(mark)).map_or(0, |mark| mark.number);
+        kept.retain(|mark| mark.number <= last_saved && !mark.chunk.body.starts_with(CONCURRENT));
+        let keep = only.and_then(|only| only.keep);
+        kept.truncate(keep.unwrap_or(usize::MAX));
+        let last_key = kept.last().map_or(0, |mark| mark.number);
+        let end = if keep.is_some() { last_key } else { last_saved };
+        let first_after = |number| landmarks.iter().find(|stored| stored.number > number).map(|stored| stored.first());
+        if let Some(void) = first_after(end) {
+            resets.push(Chunk { kind: ChunkKind::Reset, step: step.into(), count: 1, body: void.to_string() });
         }
         // A program does not run its earlier phases again.
         let keys = kept.iter().map(|mark| mark.chunk.body.clone()).filter(|key| !key.starts_with(PHASE_MARK));
-        marks.insert(step.into(), keys.collect());
+        marks.insert(step.into(), (keys.collect(), first_after(last_key).unwrap_or(end)..end));
     }
     (resets, marks)
 }

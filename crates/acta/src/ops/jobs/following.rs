@@ -94,7 +94,7 @@ fn version_of(Job { standing: job_state, detail, .. }: &Job) -> String {
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Subject {
     Job(u64, JobId),
-    /// Its version is its last number.
+    /// Its version is its last number, with leading zeros so that versions compare as numbers do.
     Stream(StreamOf),
 }
 
@@ -113,6 +113,16 @@ pub(crate) struct Follower {
     since: Instant,
     /// Dropping it wakes the follower.
     waker: oneshot::Sender<()>,
+}
+
+impl Follower {
+    /// A reader's cursor is beyond the end of a stream whose latest events were deleted.
+    fn has(&self, version: &str) -> bool {
+        match self.subject {
+            Subject::Job(..) => *self.version == *version,
+            Subject::Stream(_) => *self.version >= *version,
+        }
+    }
 }
 
 /// The followers of one queue.
@@ -138,7 +148,7 @@ impl Followers {
 
     /// Resolves when the stream may have a number beyond this one.
     pub(crate) fn add_for_stream(&self, ledger: &Ledger, stream: StreamOf, number: u64) -> oneshot::Receiver<()> {
-        self.add(ledger, stream::channel(), Subject::Stream(stream), number.to_string())
+        self.add(ledger, stream::channel(), Subject::Stream(stream), format!("{number:020}"))
     }
 
     /// Resolves when the subject may no longer have this version.
@@ -211,7 +221,8 @@ impl Audience {
     fn wake_changed(&self, read_at: Instant, versions: &HashMap<Subject, String>) -> Option<Duration> {
         let mut followers = lock(&self.followers);
         followers.retain(|follower| {
-            let is_same = follower.since > read_at || versions.get(&follower.subject) == Some(&follower.version);
+            let is_same =
+                follower.since > read_at || versions.get(&follower.subject).is_some_and(|now| follower.has(now));
             is_same && !follower.waker.is_closed()
         });
         followers.last().map(|latest| latest.since.elapsed())
@@ -228,7 +239,8 @@ async fn versions(ledger: &Ledger, queue: &Namespace, subjects: HashSet<Subject>
     }
     if !streams.is_empty() {
         let ends = ledger.store().stream_ends(streams.clone()).await?;
-        versions.extend(streams.into_iter().map(Subject::Stream).zip(ends.iter().map(u64::to_string)));
+        versions
+            .extend(streams.into_iter().map(Subject::Stream).zip(ends.iter().map(|number| format!("{number:020}"))));
     }
     rows.sort_unstable();
     for rows in rows.chunks(BATCH) {

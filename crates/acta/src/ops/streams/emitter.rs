@@ -1,9 +1,10 @@
 //! Sends the events of one claim in the background, one batch at a time.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use acta_core::interface::{Claimant, StreamBatch};
+use acta_core::interface::{Claimant, KeptEvent, StreamBatch};
 use acta_core::loops::stream::{BUFFER_BYTES, Outgoing};
 use acta_core::{Error, Job, JobId, Json, Name, Namespace, Result};
 use acta_store::health::Health;
@@ -36,6 +37,8 @@ struct State {
     /// Once the ledger has refused a batch, nothing more is sent.
     refusal: Option<Error>,
     has_task: bool,
+    /// For each step in which a handle was made, how many tries have begun since.
+    tries: HashMap<String, u32>,
 }
 
 impl Emitter {
@@ -57,17 +60,32 @@ impl Emitter {
     }
 
     /// Adds an event inside the steps `within`. Returns whether the buffer is full, so that the caller must flush.
-    pub fn emit(&self, within: &[String], stream: Option<Name>, mut value: Json) -> Result<bool> {
+    pub fn emit(&self, within: &[String], stream: Option<Name>, plain: &Json) -> Result<bool> {
         let number = {
             let mut state = self.state();
             state.events += 1;
             state.refusal.clone().map_or(Ok(state.events), Err)?
         };
+        let mut value = plain.clone();
         self.0.ledger.encryption().encrypt_event(&self.0.id, (self.0.fence, number), &mut value)?;
         Ok(self.note(|outgoing| {
-            outgoing.emit(within, stream, value);
+            outgoing.emit(within, stream, value, plain);
             outgoing.bytes() >= BUFFER_BYTES
         }))
+    }
+
+    /// A number that changes when another try of one of these steps begins.
+    pub(crate) fn tries_of(&self, steps: &[String]) -> u32 {
+        let tries = &mut self.state().tries;
+        steps.iter().map(|step| *tries.entry(step.clone()).or_default()).sum()
+    }
+
+    /// See [`Outgoing::begin_try`].
+    pub(crate) fn begin_try(&self, outer: &str, step: &str) -> bool {
+        if let Some(tries) = self.state().tries.get_mut(step) {
+            *tries += 1;
+        }
+        self.note(|outgoing| outgoing.begin_try(outer, step))
     }
 
     /// Tells the buffer what the run does, and sends what follows from that.
@@ -104,7 +122,13 @@ impl Emitter {
             let answer = ledger.perform().emit(queue.clone(), id.clone(), Claimant::fence(*fence), batch.clone()).await;
             let mut state = self.state();
             match answer {
-                Ok(marks) => state.outgoing.hear(batch, marks),
+                Ok(mut marks) => {
+                    for KeptEvent { value, .. } in marks.values_mut().flat_map(|kept| &mut kept.events) {
+                        // One that cannot be decrypted is not recognised, and so is replaced.
+                        *value = ledger.encryption().decrypt(value).unwrap_or_else(|_| Json::null());
+                    }
+                    state.outgoing.hear(batch, marks);
+                }
                 Err(error) if error.is_unavailable() => return Err(error),
                 Err(error) => return Err(state.refusal.insert(error).clone()),
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use acta_core::interface::{ChunkQuery, StreamOf};
 use acta_core::model::Exception;
 use acta_core::model::steps::CallId;
-use acta_core::model::stream::{ChunkKind, EventList, MAX_COUNT, PAGE_BYTES, StoredChunk};
+use acta_core::model::stream::{EventList, MAX_COUNT, PAGE_BYTES, StoredChunk};
 use acta_core::{Error, JobId, Json, Result, StoreExt as _};
 use acta_store::health::Health;
 use tokio::sync::oneshot;
@@ -278,10 +278,8 @@ impl Feed {
             let StoredChunk { job, chunk, .. } = stored;
             let step = (!chunk.step.is_empty()).then(|| CallId::parse(&chunk.step).title());
             let is_wanted = job == self.job.id() || self.relatives.get(job) == Some(&true);
-            if is_wanted && chunk.kind == ChunkKind::Events {
-                let EventList::<Vec<Json>> { stream, values } = serde_json::from_str(&chunk.body).map_err(|error| {
-                    Error::Unreadable { place: format!("the stream of {job}"), why: error.to_string() }
-                })?;
+            if is_wanted {
+                let EventList { stream, values } = stored.events()?;
                 for (number, value) in (stored.first()..).zip(values).filter(|(number, _)| *number > passed) {
                     cursor.number = number;
                     let (cursor, job, step, stream) = (cursor.to_string(), job.clone(), step.clone(), stream.clone());

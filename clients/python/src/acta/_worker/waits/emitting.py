@@ -6,8 +6,9 @@ from functools import lru_cache
 from typing import Any
 
 from ..._model.errors import ActaError, LeaseLost, TooLarge, Undecryptable
-from ..._model.json import MAX_VALUE_BYTES, encode
+from ..._model.json import MAX_VALUE_BYTES, UNENCODABLE, encode, snapshot
 from ..._model.wire import NAME_RULE, is_name
+from ..._runtime.logger import logger
 from ..attempt import Attempt
 from ..outgoing import Event, Outgoing
 from .call_order import has_handlers_context
@@ -27,17 +28,21 @@ def emit(attempt: Attempt, value: Any, stream: str | None) -> bool:
     """Return whether the buffer is full, so that the caller must flush."""
     scope = attempt.history.scope
     _check_place(attempt, scope)
-    if stream is not None:
-        _check_name(stream)
     if attempt.stream is None:
         with _creating:
             attempt.stream = attempt.stream or Outgoing(has_stream=False)
-    event = _event_of(attempt, attempt.stream, value, stream)
+    outgoing, tries = attempt.stream, scope.chain
+    event = _event_of(attempt, outgoing, value, stream)
     # A try that has timed out or failed may have left a task behind, which must not write into the next.
-    if any(each.is_void for each in scope.chain):
+    if any(each.is_void for each in tries):
+        if not outgoing.has_warned:
+            outgoing.has_warned = True
+            logger.warning(
+                "%s: an ended try of the step %r still emits events, which are ignored", attempt.id, scope.id
+            )
         return False
-    is_full = attempt.stream.emit(scope.steps, event)
-    _send_soon(attempt, attempt.stream)
+    is_full = outgoing.emit([each.id or "" for each in tries], event)
+    _send_soon(attempt, outgoing)
     return is_full
 
 
@@ -57,22 +62,27 @@ def _check_place(attempt: Attempt, scope: Scope) -> None:
         )
 
 
-@lru_cache
-def _check_name(stream: str) -> None:
-    if not is_name(stream):
-        raise ValueError(f"invalid stream name {stream!r}: use {NAME_RULE}")
+_is_name = lru_cache(is_name)
 
 
 def _event_of(attempt: Attempt, outgoing: Outgoing, value: Any, stream: str | None) -> Event:
-    # Each event has its own scope, or equal tokens would have equal ciphertext.
-    scope = f"{attempt.id} event {attempt.fence} {next(outgoing.event_numbers)}"
+    """A refusal ends the run, because a background task would hardly pass it on."""
     try:
-        stored = attempt.cipher.encrypt(value, scope)
-    except (TooLarge, Undecryptable) as error:
+        if stream is not None and not _is_name(stream):
+            raise ValueError(f"{stream!r} is no valid name; use {NAME_RULE}")
+        plain = encode(stored := snapshot(value))
+        size = len(plain)
+        if attempt.cipher.encrypts:
+            # Each event has its own scope, or equal tokens would have equal ciphertext.
+            stored = attempt.cipher.encrypt(
+                stored, f"{attempt.id} event {attempt.fence} {next(outgoing.event_numbers)}"
+            )
+            size = len(encode(stored))
+        if size > MAX_VALUE_BYTES:
+            raise TooLarge(f"it has {size} bytes, but up to {MAX_VALUE_BYTES} are allowed; divide it")
+    except (*UNENCODABLE, Undecryptable) as error:
         raise attempt.refuse_stream(f"an event cannot be written: {error}") from error
-    if (size := len(encode(stored))) > MAX_VALUE_BYTES:
-        raise attempt.refuse_stream(f"an event has {size} bytes, but up to {MAX_VALUE_BYTES} are allowed; divide it")
-    return Event(stream, stored, size)
+    return Event(stream, stored, size, plain)
 
 
 def _send_soon(attempt: Attempt, outgoing: Outgoing) -> None:
@@ -82,18 +92,20 @@ def _send_soon(attempt: Attempt, outgoing: Outgoing) -> None:
 
 
 def _send(attempt: Attempt, outgoing: Outgoing) -> None:
-    """After an error, only the handler's own next flush sends again, and so hears of it."""
-    with suppress(ActaError):
+    try:
         attempt.flush_stream()
+    except ActaError:  # The batch stays, so the handler's own next flush meets the error too.
+        return
+    finally:
         outgoing.has_sender.release()
-        _send_soon(attempt, outgoing)
+    _send_soon(attempt, outgoing)
 
 
 def note_call(attempt: Attempt, scope: Scope, key: str) -> None:
-    """For a call that has just begun. Only one without a rival comes after the same events in every run."""
-    is_alone = len(attempt.history.operations) == len(scope.chain) + 1
-    if attempt.stream and is_alone and scope.threads.owner is threading.current_thread():
-        attempt.stream.call(scope.id or "", key)
+    """For a call that has just begun."""
+    if attempt.stream:
+        is_only = len(attempt.history.operations) == len(scope.chain) + 1
+        attempt.stream.call(scope.id or "", key, is_only and scope.threads.owner is threading.current_thread())
 
 
 def begin_try(attempt: Attempt, scope: Scope, step: str) -> bool:

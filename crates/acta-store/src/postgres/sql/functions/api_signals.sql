@@ -77,7 +77,8 @@ BEGIN
     INSERT INTO events (ns, job, at, kind, reason) VALUES (space.ns, sent.job, now_ms, 'signalled', sent.name);
 END $$;
 
--- Its first firing sends all signals of the transaction. It locks their jobs in the order in which a settle does.
+-- Its first firing sends all signals of the transaction. It locks their jobs, with those of its steps, in the
+-- order in which a settle does.
 CREATE OR REPLACE FUNCTION acta._commit_signals() RETURNS trigger
 LANGUAGE plpgsql {INDEX_PLANS} AS $$
 DECLARE
@@ -85,7 +86,8 @@ DECLARE
 BEGIN
     IF EXISTS (SELECT FROM open_signals o WHERE o.signal = NEW.signal) THEN
         PERFORM FROM standing s
-        WHERE s.job = ANY (ARRAY(SELECT o.job FROM open_signals o WHERE o.signal >= NEW.signal))
+        WHERE s.job = ANY (ARRAY(SELECT o.job FROM open_signals o WHERE o.signal >= NEW.signal
+                                UNION ALL SELECT t.job FROM open_steps t))
         ORDER BY s.job FOR NO KEY UPDATE;
         FOR sent IN SELECT * FROM open_signals o WHERE o.signal >= NEW.signal ORDER BY o.signal LOOP
             PERFORM _send_signal(sent);

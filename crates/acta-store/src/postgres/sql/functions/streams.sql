@@ -40,7 +40,7 @@ BEGIN
 
     -- Held until the commit, so that a family's numbers become visible in their order.
     PERFORM pg_advisory_xact_lock({STREAM_LOCK}, hashtext(root));
-    family_end := coalesce((SELECT max(t.number) FROM streams t WHERE t.root = _append_stream.root), 0);
+    family_end := greatest((SELECT max(t.number) FROM streams t WHERE t.root = _append_stream.root), _now(NULL) * 1000);
     new_total := coalesce(last.total, 0) + (SELECT sum(c.size) FROM unnest(chunks) c);
     IF (chunks[1]).kind = {RESET_CHUNK} THEN
         SELECT array_agg(t.ctid), new_total - coalesce(sum(t.size), 0) INTO void, new_total
