@@ -12,6 +12,7 @@ use super::progress::within;
 use crate::JobError;
 use crate::ledger::unwritable;
 use crate::ops::streams::emitter::Emitter;
+use acta_core::loops::worker::StopReason;
 
 /// Emits events under one name. See [`Context::stream`].
 ///
@@ -156,6 +157,10 @@ impl Context {
 
     /// Writes the last events. If that fails, the job neither succeeds nor waits.
     pub(super) async fn end_stream(&self, outcome: &Outcome) {
+        // After a timeout, the worker would take a wait for the ledger for a handler that does not stop.
+        if self.stop_reason() == Some(StopReason::Lost) {
+            return;
+        }
         if !matches!(outcome, Outcome::Succeeded(_) | Outcome::Wait { .. } | Outcome::Snooze(_)) {
             return drop(self.write_events().await);
         }

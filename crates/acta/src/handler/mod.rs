@@ -93,9 +93,6 @@ impl Handler {
         let run = self.run.clone();
         Box::pin(async move {
             let contexts: Vec<_> = jobs.into_iter().map(|(job, stop)| Context::new(queue.clone(), job, stop)).collect();
-            for context in contexts.iter().filter(|context| context.job().identity.stream_root().is_some()) {
-                Box::pin(context.reopen_stream()).await;
-            }
             let stack = &queue.ledger.stack;
             let mut outcomes = match run {
                 Run::One(run) => {
@@ -129,7 +126,13 @@ impl Handler {
 }
 
 /// Runs a handler. At its timeout, signals a lost lease and drops the handler.
-async fn within<T>(timeout: Option<Duration>, mut running: Next<T>, jobs: &[Context]) -> Result<T, Outcome> {
+async fn within<T: 'static>(timeout: Option<Duration>, mut running: Next<T>, jobs: &[Context]) -> Result<T, Outcome> {
+    for job in jobs.iter().filter(|job| job.job().identity.stream_root().is_some()).cloned() {
+        running = Box::pin(async move {
+            job.reopen_stream().await;
+            running.await
+        });
+    }
     let Some(timeout) = timeout else { return Ok(running.await) };
     let (ended, lost_time) = Box::pin(measuring_lost_time(tokio::time::timeout(timeout, &mut running))).await;
     if let Ok(result) = ended {

@@ -1,12 +1,13 @@
 """Takes a handler's events, and tells the stream's buffer where they stand among the steps and waits."""
 
+import json
 import threading
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any
 
 from ..._model.errors import ActaError, LeaseLost, TooLarge, Undecryptable
-from ..._model.json import MAX_VALUE_BYTES, UNENCODABLE, encode, snapshot
+from ..._model.json import MAX_VALUE_BYTES, UNENCODABLE, encode, is_plain
 from ..._model.wire import NAME_RULE, is_name
 from ..._runtime.logger import logger
 from ..attempt import Attempt
@@ -70,8 +71,8 @@ def _event_of(attempt: Attempt, outgoing: Outgoing, value: Any, stream: str | No
     try:
         if stream is not None and not _is_name(stream):
             raise ValueError(f"{stream!r} is no valid name; use {NAME_RULE}")
-        plain = encode(stored := snapshot(value))
-        size = len(plain)
+        plain = encode(value)
+        stored, size = value if is_plain(value) else json.loads(plain), len(plain)
         if attempt.cipher.encrypts:
             # Each event has its own scope, or equal tokens would have equal ciphertext.
             stored = attempt.cipher.encrypt(
