@@ -62,6 +62,7 @@ fn every_function_is_documented_and_runs_as_its_caller() {
             "repair",
             "save_step",
             "settle",
+            "signal",
             "snooze",
             "spawn",
             "wait",
