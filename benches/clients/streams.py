@@ -24,7 +24,7 @@ PACED = 150, 0.02
 
 
 class Acta:
-    tokens = 10_000
+    tokens = 5000
 
     def __init__(self, url: str) -> None:
         self.client = acta.Client(url)

@@ -127,7 +127,8 @@ impl Handler {
 
 /// Runs a handler. At its timeout, signals a lost lease and drops the handler.
 async fn within<T: 'static>(timeout: Option<Duration>, mut running: Next<T>, jobs: &[Context]) -> Result<T, Outcome> {
-    for job in jobs.iter().filter(|job| job.job().identity.stream_root().is_some()).cloned() {
+    for job in jobs.iter().filter(|job| job.job().identity.stream_root().is_some()) {
+        let job = job.clone();
         running = Box::pin(async move {
             job.reopen_stream().await;
             running.await

@@ -217,7 +217,7 @@ async fn a_retry_in_place_replaces_the_events_of_its_step_and_keeps_those_of_sav
             say(&context, &format!("second-{number}")).await?;
             if number < 3 { Err(JobError::system("it broke")) } else { Ok(()) }
         };
-        context.prepare_step("outer").max_attempts(3).backoff(Backoff::None).run(work).await
+        Box::pin(context.prepare_step("outer").max_attempts(3).backoff(Backoff::None).run(work)).await
     }))
     .await;
     Reader::default().expect(&bench, &id, "first-1 saved second-3").await;
