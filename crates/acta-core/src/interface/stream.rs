@@ -30,6 +30,7 @@ pub struct StreamBatch {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Rewind {
     /// The step's id. It is empty for the handler itself.
+    #[cfg_attr(feature = "openapi", schema(max_length = 256))]
     pub step: String,
     /// The run has left the path of the earlier ones after this many of the step's keys, so the later ones do not count.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -42,16 +43,19 @@ pub struct Rewind {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StreamItem {
     /// The id of the innermost step around it. It is empty outside steps.
+    #[cfg_attr(feature = "openapi", schema(max_length = 256))]
     pub step: String,
     /// The name of the events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream: Option<Name>,
     /// The events.
     #[serde(deserialize_with = "bounded::list::<MAX_PER_CALL, _, _>")]
+    #[cfg_attr(feature = "openapi", schema(max_items = 10_000))]
     pub values: Vec<Json>,
     /// A mark: the step's events so far precede the call with this key, and stand once that is saved. A step's key is
     /// `step:COUNT:NAME`, and a wait's is as in the known answers.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(max_length = 512))]
     pub before: Option<String>,
     /// Whether another branch has a call open at that mark. A later run may then come to it after other events.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -89,6 +93,7 @@ impl StreamBatch {
             return Err(crate::model::stream::unopened());
         }
         check_size("number of events", self.items.iter().map(|item| item.values.len().max(1)).sum(), MAX_PER_CALL)?;
+        check_text("step", self.rewind.as_ref().map_or("", |rewind| &rewind.step), MAX_SAVED_NAME)?;
         let mut chunks = Vec::new();
         for StreamItem { step, stream, values, before, concurrent } in &self.items {
             check_text("step", step, MAX_SAVED_NAME)?;

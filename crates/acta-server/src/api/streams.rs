@@ -64,6 +64,7 @@ struct Emit {
     rewind: Option<Rewind>,
     /// Up to 10,000 events and marks.
     #[serde(default, deserialize_with = "bounded::list::<MAX_PER_CALL, _, _>")]
+    #[schema(max_items = 10_000)]
     items: Vec<StreamItem>,
 }
 
