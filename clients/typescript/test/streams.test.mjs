@@ -112,7 +112,8 @@ for (const middleware of [[], [encryption({ keys: Buffer.alloc(32, "k").toString
   test(`the ${middleware.length > 0 ? "encrypted " : ""}events of parallel branches keep their places`, async () => {
     const { client, queue, drain } = fixture(server, { middleware });
     const [added, numbers] = [await queue.enqueue(null), new Set()];
-    const approval = (job) => job.waitForSignal("approve", { step: "approval" }).then(() => (say(job, "approved"), job.step("send", () => 1)));
+    const approval = (job) =>
+      job.waitForSignal("approve", { step: "approval" }).then(() => (say(job, "approved"), job.step("send", () => 1)));
     async function turns(job) {
       for (const turn of ["1", "2"]) {
         await job.step("turn", () => say(job, turn));
