@@ -42,7 +42,7 @@ pub(super) fn routes() -> Vec<Route> {
         .also_produces(EVENT_STREAM)
         .no_content("A reader of server-sent events has had the job's end, and should not reconnect."),
         route(
-            "POST /jobs/{id}/stream emit",
+            "POST /jobs/{id}/stream emitEvents",
             ROBOT,
             write,
             "Append events to a claimed job's stream, one batch at a time",
