@@ -1,6 +1,6 @@
 //! Job filters as people write them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use acta::ops::JobQuery;
 use acta_core::value::{MAX_TIME_BYTES, check_length};
@@ -20,9 +20,9 @@ pub struct Filter {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 113)]
     pub queue: Option<String>,
-    /// A status such as `pending`, or a state such as `blocked`.
+    /// A status such as `pending`, or a state such as `blocked`, or several with commas. `running` includes `claimed`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 100)]
+    #[schema(max_length = 200)]
     pub status: Option<String>,
     /// The business key.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -35,6 +35,13 @@ pub struct Filter {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 100)]
     pub name: Option<String>,
+    /// Entries of the metadata: `key=value`, or a JSON object of strings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 25_000)]
+    pub metadata: Option<String>,
+    /// False leaves out the jobs that other jobs have spawned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub children: Option<bool>,
     /// Created at or after: RFC 3339, a duration before now, or a date, which means its start.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 100)]
@@ -84,7 +91,7 @@ impl Filter {
     pub fn selects(&self) -> bool {
         let [handled, cancelled] = [self.handled, self.cancelled].map(|flag| flag.filter(|is_wanted| *is_wanted));
         let q = self.q.clone().filter(|text| !text.trim().is_empty());
-        Self { q, handled, cancelled, timezone: None, ..self.clone() } != Self::default()
+        Self { q, handled, cancelled, children: None, timezone: None, ..self.clone() } != Self::default()
     }
 
     /// Parses `since`, `until`, `finished_since` and `finished_until`, in that order.
@@ -126,9 +133,25 @@ impl Filter {
         query.filter.lane = label("lane", self.lane.as_deref())?;
         query.filter.key = label("key", self.key.as_deref())?;
         query.name = self.name.as_deref().map(|name| Name::new("name", name)).transpose()?;
+        query.metadata = self.metadata.as_deref().map(entries).transpose()?.unwrap_or_default();
+        query.without_children = self.children == Some(false);
         (query.filter.since, query.until) = (since, until);
         query.check().map(|()| query)
     }
+}
+
+/// Parses [`Filter::metadata`]. Without any entry it would match every job, which a script with an empty variable does
+/// not mean.
+fn entries(text: &str) -> Result<BTreeMap<String, String>> {
+    // A JSON escape takes six bytes.
+    check_length("metadata", text, 25_000)?;
+    let entries = if text.starts_with('{') {
+        serde_json::from_str(text).ok()
+    } else {
+        text.split_once('=').map(|(key, value)| BTreeMap::from([(key.into(), value.into())]))
+    };
+    let why = r#"is neither key=value nor a JSON object with at least one string, such as {"customer": "acme"}"#;
+    entries.filter(|entries| !entries.is_empty()).ok_or_else(|| Error::invalid("metadata", text, why))
 }
 
 /// Parses RFC 3339, a duration before `now`, or a date with an optional time in `zone`.

@@ -26,6 +26,10 @@ pub(crate) enum Index<'q> {
         queues: String,
         lane: &'q str,
     },
+    /// `groups` lists a queue number, whether the jobs are children, a key and its value.
+    Metadata {
+        groups: String,
+    },
     /// `groups` holds pairs of a queue number and a counter: the state, plus 16 for a business exception.
     Status {
         groups: String,
@@ -262,6 +266,11 @@ fn choose<'q>(query: &'q JobQuery, queues: &BTreeMap<i64, Namespace>) -> Vec<Ind
     let mut indexes =
         Vec::from_iter(filter.key.as_ref().map(|key| Index::Key { queues: numbers(), key: key.as_str() }));
     indexes.extend(filter.lane.as_ref().map(|lane| Index::Lane { queues: numbers(), lane: lane.as_str() }));
+    for (key, value) in &query.metadata {
+        let kinds = if query.without_children { &[false][..] } else { &[false, true] };
+        let groups = queues.keys().flat_map(|queue| kinds.iter().map(move |is_child| (queue, is_child, key, value)));
+        indexes.push(Index::Metadata { groups: serde_json::json!(groups.collect::<Vec<_>>()).to_string() });
+    }
     indexes.extend(query.needs_exception.then_some(Index::Exception));
     if filter.status.is_none() && query.name.is_none() {
         if !indexes.is_empty() {

@@ -1,7 +1,9 @@
 //! Searching for jobs.
 
+use std::collections::BTreeMap;
+
 use super::scan::Scan;
-use crate::model::Job;
+use crate::model::{Identity, Job, check_metadata};
 use crate::value::{Error, Family, Label, Name, Namespace, Result, State, Timestamp};
 
 /// Which jobs to list or act on. All conditions must hold. Start from `JobQuery::new()`, which matches every job.
@@ -25,6 +27,10 @@ pub struct JobQuery {
     pub needs_exception: bool,
     /// Only the jobs with these row numbers, unless the list is empty.
     pub rows: Vec<u64>,
+    /// With all of these entries in their metadata.
+    pub metadata: BTreeMap<String, String>,
+    /// Leave out the jobs that other jobs have spawned.
+    pub without_children: bool,
     pub(crate) scan: Scan,
     /// A listing ignores a blank search text, but an action must refuse it.
     pub(crate) has_blank_search: bool,
@@ -48,12 +54,13 @@ impl JobQuery {
         self
     }
 
-    /// Only in this state. In a job queue, `Failed` also matches cancelled jobs, which have that status there.
+    /// Only in this state. `Running` also matches claimed jobs, because few workers report a start. In a job queue,
+    /// `Failed` also matches cancelled jobs, which have that status there.
     pub fn state(self, state: State) -> Self {
         self.status(state.word())
     }
 
-    /// Only with this status, such as `business-exception`.
+    /// Only with this status, such as `business-exception`, or with one of several, such as `waiting,running`.
     pub fn status(mut self, status: &str) -> Self {
         self.filter.status = Some(status.into());
         self
@@ -74,6 +81,17 @@ impl JobQuery {
     /// Only with this job name.
     pub fn name(self, name: &str) -> Self {
         Self { name: Some(Name::trusted(name)), ..self }
+    }
+
+    /// Only with this entry in their metadata. A job must match every entry that is given.
+    pub fn metadata(mut self, key: &str, value: &str) -> Self {
+        self.metadata.insert(key.into(), value.into());
+        self
+    }
+
+    /// Only the jobs that no other job has spawned. Children inherit their parent's metadata.
+    pub fn without_children(self) -> Self {
+        Self { without_children: true, ..self }
     }
 
     /// Only jobs enqueued at or after this time.
@@ -109,12 +127,13 @@ impl JobQuery {
         self
     }
 
-    /// Rejects an unknown status, and a lane, key or name that no job could have.
+    /// Rejects an unknown status, and a lane, key, name or metadata that no job could have.
     pub fn check(&self) -> Result<()> {
         for (what, label) in [("lane", &self.filter.lane), ("key", &self.filter.key)] {
             label.iter().try_for_each(|label| Label::new(what, label.as_str()).map(drop))?;
         }
         self.name.iter().try_for_each(|name| Name::new("name", name.as_str()).map(drop))?;
+        check_metadata(&self.metadata)?;
         self.scan.check()?;
         self.filter.check()
     }
@@ -138,7 +157,15 @@ impl JobQuery {
             && filter.after_row.is_none_or(|cursor| if self.oldest_first { *row > cursor } else { *row < cursor })
             && (self.rows.is_empty() || self.rows.contains(row))
             && (!self.needs_exception || job.detail.exception.is_some())
+            && self.matches_attributes(identity)
             && self.scan.matches(job)
+    }
+
+    /// Whether a job meets the conditions on its metadata and its parent.
+    #[doc(hidden)]
+    pub fn matches_attributes(&self, job: &Identity) -> bool {
+        self.metadata.iter().all(|(key, value)| job.attributes.metadata.get(key) == Some(value))
+            && !(self.without_children && job.parent().is_some())
     }
 
     /// The number of jobs on a page, from 1 to 1,000.
@@ -152,7 +179,7 @@ impl JobQuery {
 pub struct JobFilter {
     /// In this namespace.
     pub namespace: Option<Namespace>,
-    /// With this status: a state name, or a status name of the kind of queue.
+    /// With this status: a state name, or a status name of the kind of queue. Several are separated by commas.
     pub status: Option<String>,
     /// In this lane.
     pub lane: Option<Label>,
@@ -169,9 +196,8 @@ pub struct JobFilter {
 impl JobFilter {
     /// Whether a job of `namespace` has the wanted status.
     pub fn takes_status(&self, namespace: &Namespace, state: State, business: bool) -> bool {
-        self.status
-            .as_deref()
-            .is_none_or(|word| word == state.word() || word == namespace.family().word(state, business))
+        let is_own = |word| names_state(word, state) || word == namespace.family().word(state, business);
+        self.status.as_deref().is_none_or(|status| words_of(status).any(is_own))
     }
 
     /// The valid values of [`JobFilter::status`].
@@ -190,27 +216,35 @@ impl JobFilter {
         words
     }
 
-    /// The states that a status name can mean in any kind of queue.
-    pub fn states_of(word: &str) -> Vec<State> {
+    /// The states that a [status](JobFilter::status) can mean in any kind of queue.
+    pub fn states_of(status: &str) -> Vec<State> {
         let families = [Family::JobQueue, Family::TransactionQueue, Family::Plain];
-        let means = |state: State| {
+        let means = |word: &str, state: State| {
             let is_word_of =
                 |family: &Family| [false, true].iter().any(|&business| family.word(state, business) == word);
-            state.word() == word || families.iter().any(is_word_of)
+            names_state(word, state) || families.iter().any(is_word_of)
         };
-        State::ALL.into_iter().filter(|state| means(*state)).collect()
+        State::ALL.into_iter().filter(|state| words_of(status).any(|word| means(word, *state))).collect()
     }
 
     /// Rejects an unknown status.
     pub fn check(&self) -> Result<()> {
-        match self.status.as_deref() {
-            Some(word) if !Self::status_names().contains(&word) => {
+        match self.status.as_deref().into_iter().flat_map(words_of).find(|word| !Self::status_names().contains(word)) {
+            Some(word) => {
                 let why = format!("must be one of {}", Self::status_names().join(", "));
                 Err(Error::invalid("status", word, why))
             }
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
+}
+
+fn words_of(status: &str) -> impl Iterator<Item = &str> {
+    status.split(',').map(str::trim)
+}
+
+fn names_state(word: &str, state: State) -> bool {
+    word == state.word() || (word == State::Running.word() && state.is_held())
 }
 
 impl From<JobFilter> for JobQuery {

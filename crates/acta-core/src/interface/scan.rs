@@ -176,6 +176,8 @@ impl JobQuery {
     pub fn whole_import(&self) -> Option<&str> {
         let JobFilter { status, lane, key, since, .. } = &self.filter;
         let is_whole = (status, lane, key, since, &self.name, self.until) == (&None, &None, &None, &None, &None, None)
+            && self.metadata.is_empty()
+            && !self.without_children
             && self.scan == Scan { import: self.scan.import.clone(), ..Scan::default() };
         self.scan.import().filter(|_| is_whole)
     }

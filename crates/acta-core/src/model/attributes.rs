@@ -176,23 +176,8 @@ impl Attributes {
         }
     }
 
-    pub(crate) fn check_metadata(&self) -> Result<()> {
-        let entries = || self.metadata.iter();
-        let bytes: usize = entries().map(|(key, value)| key.len() + value.len()).sum();
-        if self.metadata.len() > MAX_METADATA || bytes > MAX_METADATA_BYTES {
-            let why = format!(
-                "is more than the {MAX_METADATA} entries and {MAX_METADATA_BYTES} bytes allowed; move data to the payload"
-            );
-            return Err(Error::invalid("metadata", &format!("{} entries, {bytes} bytes", self.metadata.len()), why));
-        }
-        match entries().find(|(key, value)| key.is_empty() || key.contains('\0') || value.contains('\0')) {
-            Some((key, _)) => Err(Error::invalid("metadata", key, "needs a key and a string, both without NUL")),
-            None => Ok(()),
-        }
-    }
-
     pub(crate) fn check(&self, has_dedup_key: bool) -> Result<()> {
-        self.check_metadata()?;
+        check_metadata(&self.metadata)?;
         check_quantity("cost", self.cost)?;
         if self.replaces() && !has_dedup_key {
             return Err(Error::invalid(
@@ -226,6 +211,21 @@ impl Attributes {
     /// Whether no attribute is set.
     pub fn is_empty(&self) -> bool {
         *self == **NONE
+    }
+}
+
+pub(crate) fn check_metadata(metadata: &BTreeMap<String, String>) -> Result<()> {
+    let entries = || metadata.iter();
+    let bytes: usize = entries().map(|(key, value)| key.len() + value.len()).sum();
+    if metadata.len() > MAX_METADATA || bytes > MAX_METADATA_BYTES {
+        let why = format!(
+            "is more than the {MAX_METADATA} entries and {MAX_METADATA_BYTES} bytes allowed; move data to the payload"
+        );
+        return Err(Error::invalid("metadata", &format!("{} entries, {bytes} bytes", metadata.len()), why));
+    }
+    match entries().find(|(key, value)| key.is_empty() || key.contains('\0') || value.contains('\0')) {
+        Some((key, _)) => Err(Error::invalid("metadata", key, "needs a key and a string, both without NUL")),
+        None => Ok(()),
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::{Rows, Rules};
 use crate::interface::{JobUpdate, Spawn, Spawned};
-use crate::model::{Attributes, JobSpec, LANE_PREFIX, MAX_CHILDREN, MAX_DEPTH, MAX_SPAWNED, StepTimes};
+use crate::model::{Attributes, JobSpec, LANE_PREFIX, MAX_CHILDREN, MAX_DEPTH, MAX_SPAWNED, StepTimes, check_metadata};
 use crate::value::{Error, JobId, Json, Label, Result};
 
 /// What new children inherit.
@@ -64,7 +64,7 @@ impl<R: Rows> Rules<'_, R> {
         let mut job = job.into_owned();
         (job.attributes.parent, job.attributes.depth) = (Some(Box::new(lineage.parent.clone())), lineage.depth);
         job.attributes.inherit(&lineage.metadata);
-        job.attributes.check_metadata()?;
+        check_metadata(&job.attributes.metadata)?;
         if let Some(parent) = lineage.awaiting_parent() {
             let lane = job.lane.take().or(self.definition_of(&job)?.and_then(|definition| definition.lane));
             job.lane = lane.map(|lane| Label::new("lane", &format!("{LANE_PREFIX}{parent}:{lane}"))).transpose()?;

@@ -28,7 +28,7 @@ impl Default for Format {
 
 impl Format {
     /// The format of this release.
-    pub const CURRENT: u32 = 25;
+    pub const CURRENT: u32 = 26;
     /// This release's format, and the oldest format that can run alongside it. A migration stops admitting older ones.
     #[doc(hidden)]
     pub const RELEASE: Self = Self::of(Self::CURRENT, 19);
@@ -93,17 +93,31 @@ impl Format {
         })
     }
 
+    /// Whether release 0.5 may still use the ledger. It knows neither streams nor forks, nor SQLite's index of metadata.
+    #[doc(hidden)]
+    pub fn admits_previous_release(self) -> bool {
+        self.oldest < 26
+    }
+
     /// Refuses a stream while release 0.5 may use the ledger. It would neither reset a stream nor delete it with its job.
     #[doc(hidden)]
     pub fn check_streams(self) -> Result<()> {
-        const WITH_STREAMS: u32 = 25;
-        if self.oldest >= WITH_STREAMS {
+        self.check_finalized("a job cannot emit events", "would leave them behind")
+    }
+
+    /// Refuses a fork while release 0.5 may use the ledger.
+    #[doc(hidden)]
+    pub fn check_forks(self) -> Result<()> {
+        self.check_finalized("a job cannot be forked", "would cancel the original's children with the fork")
+    }
+
+    fn check_finalized(self, refusal: &str, danger: &str) -> Result<()> {
+        if !self.admits_previous_release() {
             return Ok(());
         }
-        Err(Error::conflict(
-            "a job cannot emit events while the ledger admits an older release, which would leave them behind; \
-             run `orchestrator migrate --finalize`",
-        ))
+        Err(Error::conflict(format!(
+            "{refusal} while the ledger admits an older release, which {danger}; run `orchestrator migrate --finalize`"
+        )))
     }
 
     /// Refuses an `operation` that would lose data written by a later release.

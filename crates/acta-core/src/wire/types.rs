@@ -306,6 +306,8 @@ impl Wire for JobQuery {
             without_payloads,
             needs_exception,
             rows,
+            metadata,
+            without_children,
             scan: _,
             has_blank_search: _,
         } = self;
@@ -318,6 +320,8 @@ impl Wire for JobQuery {
             .field("without_payloads", without_payloads)
             .field("needs_exception", needs_exception)
             .field("rows", rows)
+            .field("metadata", &Some(metadata.clone()).filter(|metadata| !metadata.is_empty()))
+            .field("without_children", &without_children.then_some(true))
             .end();
     }
 
@@ -332,6 +336,8 @@ impl Wire for JobQuery {
             without_payloads: fields.get("without_payloads")?,
             needs_exception: fields.get("needs_exception")?,
             rows: fields.get("rows")?,
+            metadata: fields.get::<Option<_>>("metadata")?.unwrap_or_default(),
+            without_children: fields.get::<Option<bool>>("without_children")? == Some(true),
             ..Self::default()
         })
     }

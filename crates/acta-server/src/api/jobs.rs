@@ -89,8 +89,14 @@ impl Paging {
             .ok_or_else(|| Problem::invalid("limit", "limit must be between 1 and 1000"))
     }
 
-    /// A page of jobs and the cursor of the next. A cursor is valid only with its filter.
-    pub(crate) async fn fetch(&self, app: &App, caller: &Caller, filter: &Filter) -> Result<ItemPage, Problem> {
+    /// A page of jobs and the cursor of the next. A cursor is valid only with its filter. The queue `within` need not exist.
+    pub(crate) async fn fetch(
+        &self,
+        app: &App,
+        caller: &Caller,
+        filter: &Filter,
+        within: Option<&Namespace>,
+    ) -> Result<ItemPage, Problem> {
         let mut query = caller.query(app, filter, self.limit()?)?;
         let digest = &acta::internal::sha256(serde_json::json!(filter).to_string())[..8];
         if let Some(cursor) = &self.cursor {
@@ -98,7 +104,10 @@ impl Paging {
             query.filter.after_row =
                 Some(row.ok_or_else(|| Problem::invalid("cursor", "use the `next` of a page with the same filters"))?);
         }
-        let page = app.ledger.jobs().list(query).await?;
+        let page = match within {
+            Some(queue) => app.ledger.queue_at(queue).find(query).await?,
+            None => app.ledger.jobs().list(query).await?,
+        };
         for error in page.unreadable {
             static MISSING: Recurring = Recurring::new("a queue is missing from a job list");
             MISSING.warn(&error);
@@ -142,9 +151,10 @@ async fn look_up(State(app): AppState, caller: Caller, params: Params) -> Reply<
     Ok(Json(LookedUp { id: caller.ops(&app, None)?.id_of_key(&key, queue.as_ref(), name.as_ref()).await? }))
 }
 
-async fn page(app: &App, caller: &Caller, queue: Option<String>, mut params: Params) -> Reply<ItemPage> {
+async fn page(app: &App, caller: &Caller, within: Option<&Namespace>, mut params: Params) -> Reply<ItemPage> {
     let (paging, filter): (_, Filter) = (Paging::take(&mut params)?, params.parse()?);
-    Ok(Json(paging.fetch(app, caller, &Filter { queue: queue.or(filter.queue), ..filter }).await?))
+    let filter = Filter { queue: within.map(ToString::to_string).or(filter.queue), ..filter };
+    Ok(Json(paging.fetch(app, caller, &filter, within).await?))
 }
 
 async fn all(State(app): AppState, caller: Caller, params: Params) -> Reply<ItemPage> {
@@ -152,7 +162,7 @@ async fn all(State(app): AppState, caller: Caller, params: Params) -> Reply<Item
 }
 
 async fn of_queue(State(app): AppState, caller: Caller, Queue(queue): Queue, params: Params) -> Reply<ItemPage> {
-    page(&app, &caller, Some(queue.to_string()), params).await
+    page(&app, &caller, Some(&queue), params).await
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -14,6 +14,7 @@ use acta_core::rules::journal::{Cut, has_history};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
 use acta_import::file::{RowEditor, ShownCell};
 use acta_import::{Import, Imports};
+use acta_ops::filter::Filter;
 use askama::Template;
 use axum::extract::State;
 use serde::Deserialize;
@@ -207,6 +208,13 @@ impl JobPage {
             "scheduledAt": identity.scheduled_at(),
         })
     }
+}
+
+/// The query string that lists the jobs with this entry in their metadata.
+fn with_entry(key: &str, value: &str) -> String {
+    let is_plain = !key.contains(['=', '{']) && value.trim() == value;
+    let metadata = if is_plain { format!("{key}={value}") } else { json!({ key: value }).to_string() };
+    super::jobs::query_string(&Filter { metadata: Some(metadata), ..Filter::default() })
 }
 
 pub(super) async fn show(

@@ -19,8 +19,7 @@ use crate::extract::Params;
 use crate::problem::Problem;
 
 const MAX_COLUMNS: usize = 10;
-const TABS: [&str; 9] =
-    ["ready", "claimed", "running", "blocked", "scheduled", "waiting", "failed", "cancelled", "succeeded"];
+const TABS: [&str; 8] = ["ready", "running", "blocked", "scheduled", "waiting", "failed", "cancelled", "succeeded"];
 
 #[derive(Template)]
 #[template(path = "jobs.html")]
@@ -144,8 +143,9 @@ impl JobsPage {
 
     /// Whether any of the collapsed filters is set.
     fn has_more_filters(&self) -> bool {
-        let Filter { code, since, until, finished_since, finished_until, .. } = &self.filter;
-        [code, since, until, finished_since, finished_until].iter().any(|text| text.is_some())
+        let Filter { code, since, until, finished_since, finished_until, metadata, children, .. } = &self.filter;
+        [code, since, until, finished_since, finished_until, metadata].iter().any(|text| text.is_some())
+            || children.is_some()
             || !self.columns.is_empty()
     }
 
@@ -178,6 +178,7 @@ impl JobsPage {
     fn count(&self, filter: &Filter) -> Option<u64> {
         let count = |queue: &QueueSummary| match (filter.status.as_deref(), filter.handled) {
             (_, Some(true)) => queue.handled,
+            (Some("running"), _) => queue.count(LifecycleState::is_held),
             (Some(status), handled) => {
                 let all = queue.statuses.get(status).or(queue.states.get(status)).copied().unwrap_or(0);
                 all.saturating_sub(handled.map_or(0, |_| queue.handled))
@@ -185,7 +186,8 @@ impl JobsPage {
             (None, _) => queue.count(|_| true),
         };
         let is_chosen = |queue: &&QueueSummary| filter.queue.iter().all(|path| *path == queue.namespace.path());
-        (Filter { queue: None, status: None, handled: None, ..filter.clone() } == Filter::default())
+        let has_several = filter.status.as_ref().is_some_and(|status| status.contains(','));
+        (!has_several && Filter { queue: None, status: None, handled: None, ..filter.clone() } == Filter::default())
             .then(|| self.queues.iter().filter(is_chosen).map(count).sum())
     }
 
@@ -229,7 +231,7 @@ pub(super) async fn list(State(app): AppState, page: Page, caller: Caller, mut p
 }
 
 async fn listing(app: &App, caller: &Caller, paging: &Paging, filter: &Filter) -> Result<Listing, Problem> {
-    let ItemPage { items: jobs, next, scanned } = paging.fetch(app, caller, filter).await?;
+    let ItemPage { items: jobs, next, scanned } = paging.fetch(app, caller, filter, None).await?;
     Ok(Listing {
         jobs,
         next,

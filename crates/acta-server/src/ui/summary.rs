@@ -51,11 +51,12 @@ impl Count {
 pub(super) fn counts(queues: &[QueueSummary]) -> [Count; 7] {
     let total = |state| queues.iter().map(|queue| queue.count(|other| other == state)).sum();
     let count = |label, hint, state| Count { label, hint, state, value: total(state), hides_handled: false };
-    let (claimed, running) = (total(State::Claimed), total(State::Running));
-    let busiest = if claimed > running { State::Claimed } else { State::Running };
     [
         count("Ready", "for a worker", State::Ready),
-        Count { value: claimed + running, ..count("Active", "claimed or running", busiest) },
+        Count {
+            value: total(State::Claimed) + total(State::Running),
+            ..count("Active", "claimed or running", State::Running)
+        },
         count("Blocked", "behind a lane's head", State::Blocked),
         count("Scheduled", "delayed or retrying", State::Scheduled),
         count("Waiting", "for a signal or jobs", State::Waiting),

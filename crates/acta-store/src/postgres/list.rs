@@ -51,6 +51,7 @@ impl Searchable for Indexes<'_> {
             Index::Exception => (statement!("search_exception").into(), None, None),
             Index::Key { queues, key } => (by("key"), Some(queues), Some(*key)),
             Index::Lane { queues, lane } => (by("lane"), Some(queues), Some(*lane)),
+            Index::Metadata { groups } => (statement!("search_metadata").into(), Some(groups), None),
             Index::Status { groups, name } => (statement!("search_status").into(), Some(groups), *name),
         };
         let params: &[Param<'_>] =

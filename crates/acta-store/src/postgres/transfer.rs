@@ -108,6 +108,7 @@ pub(super) fn mark(session: &Session, mark: &Mark, clock: Option<&dyn Clock>) ->
             admit_all(session, now)?;
         } else if *mark == Mark::Arrived {
             session.all(statement!("index_all_links"), &[])?;
+            session.all(statement!("index_all_metadata"), &[])?;
         }
         let text =
             serde_json::to_string(&after).map_err(|error| session.unreadable("the ledger's write mode", error))?;

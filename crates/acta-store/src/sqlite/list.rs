@@ -106,6 +106,12 @@ impl Searchable for Indexes<'_, '_> {
                 self.numbers(&window.ordered(query!("sqlite/search_key")), (low, high, limit, queues, key))
             }
             Index::Lane { queues, lane } => self.lane_rows(queues, lane, window),
+            Index::Metadata { .. } if super::migrate::format(self.0.db)?.admits_previous_release() => {
+                self.rows(&Index::All, window)
+            }
+            Index::Metadata { groups } => {
+                self.numbers(&window.ordered(query!("sqlite/search_metadata")), (low, high, limit, groups))
+            }
             Index::Status { groups, name } => {
                 self.numbers(&window.ordered(query!("sqlite/search_status")), (low, high, limit, groups, name))
             }

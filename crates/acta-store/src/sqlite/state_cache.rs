@@ -75,6 +75,11 @@ impl Added {
         ]
     }
 
+    /// The job's row, if `index_metadata` has anything to do for it.
+    pub(super) fn row_to_index(&self) -> Option<i64> {
+        (!self.identity.attributes.metadata.is_empty()).then_some(self.row.cast_signed())
+    }
+
     /// The parameters of `insert_standing`.
     pub(super) fn state_cells(&self) -> [Cell<'_>; 17] {
         let all = codec::state_cells(&self.standing);
@@ -191,6 +196,10 @@ impl StateCache {
             db.insert_many(statement!("insert_standing"), chunk.len(), &cells)?;
             rest = behind;
         }
+        let mut indexed = self.added.iter().filter_map(Added::row_to_index);
+        if let Some(first) = indexed.next() {
+            db.execute(statement!("index_metadata"), [first, indexed.next_back().unwrap_or(first)])?;
+        }
         self.added.clear();
         Ok(())
     }
@@ -203,7 +212,7 @@ pub(super) fn insert_whole(db: &Db, job: Job, ns: NamespaceNumber, name: i64) ->
     let mut cells = codec::state_cells(&added.standing).to_vec();
     cells.extend([added.row.cast_signed(), ns, name].map(Cell::Integer));
     db.execute(statement!("import_standing"), codec::bind(cells))?;
-    Ok(())
+    added.row_to_index().map_or(Ok(()), |row| db.execute(statement!("index_metadata"), [row, row]).map(drop))
 }
 
 fn text(label: Option<&Label>) -> Cell<'_> {

@@ -108,6 +108,7 @@ fn migration_preserves_a_sqlite_ledger() {
         ALTER TABLE acta_standing DROP COLUMN limit_key; CREATE INDEX acta_ready ON acta_standing (ns);
         DROP INDEX acta_status; CREATE INDEX acta_unsuccessful ON acta_standing (unsuccessful);
         DROP INDEX acta_due_named; ALTER TABLE acta_namespaces DROP COLUMN unparking;
+        DROP TRIGGER acta_metadata_start; DROP TABLE acta_metadata;
         ALTER TABLE acta_ledger DROP COLUMN format; ALTER TABLE acta_ledger DROP COLUMN oldest_format;
         DROP INDEX acta_details_dependents; DROP INDEX acta_details_handled; DROP INDEX acta_details_failed; ALTER TABLE acta_details DROP COLUMN handled_in;
         ALTER TABLE acta_lanes DROP COLUMN held_by; DROP TABLE acta_links; DROP TABLE acta_notices;

@@ -289,7 +289,7 @@ pub(crate) struct AttachArgs {
     pub(crate) files: Vec<PathBuf>,
 }
 
-fn entry(text: &str) -> Result<(String, String), &'static str> {
+pub(super) fn entry(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').ok_or("write a key and a value, such as tenant=acme")?;
     Ok((key.into(), value.into()))
 }

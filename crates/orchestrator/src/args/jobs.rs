@@ -179,7 +179,7 @@ pub(crate) struct EditArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ActArgs {
     /// Ids, or business keys that only one job has; omit them to select jobs with filters
-    #[arg(value_name = "ID_OR_KEY", conflicts_with_all = ["status", "lane", "key", "since", "until", "job_name", "search", "finished_since", "finished_until", "code", "group", "import", "handled", "cancelled"])]
+    #[arg(value_name = "ID_OR_KEY", conflicts_with_all = ["status", "lane", "key", "since", "until", "job_name", "metadata", "no_children", "search", "finished_since", "finished_until", "code", "group", "import", "handled", "cancelled"])]
     pub(crate) ids: Vec<String>,
 
     #[command(flatten)]
@@ -302,7 +302,7 @@ pub(crate) struct FilterArgs {
     #[command(flatten)]
     pub(crate) queue: QueueArgs,
 
-    /// Only jobs with this status or state, such as failed
+    /// Only jobs with this status or state, such as failed, or with one of several, such as waiting,running
     #[arg(long, value_name = "STATUS")]
     pub(crate) status: Option<String>,
 
@@ -325,6 +325,14 @@ pub(crate) struct FilterArgs {
     /// Only jobs with this name
     #[arg(long, value_name = "NAME")]
     pub(crate) job_name: Option<String>,
+
+    /// Only jobs with this entry in their metadata; may be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = super::buildout::entry)]
+    pub(crate) metadata: Vec<(String, String)>,
+
+    /// Leave out the jobs that other jobs have spawned
+    #[arg(long)]
+    pub(crate) no_children: bool,
 
     /// Only jobs with this text in their key, payload, output or error, in any letter case; or FIELD=VALUE in the payload
     #[arg(long, value_name = "TEXT")]

@@ -1,5 +1,8 @@
 //! The filter flags of the job commands.
 
+use std::collections::BTreeMap;
+
+use acta_core::Error;
 use acta_core::interface::JobQuery;
 use acta_ops::filter::Filter;
 use anyhow::Result;
@@ -17,6 +20,8 @@ impl FilterArgs {
             since,
             until,
             job_name,
+            metadata,
+            no_children,
             search,
             finished_since,
             finished_until,
@@ -27,12 +32,22 @@ impl FilterArgs {
             handled,
             cancelled,
         } = self.clone();
+        let mut entries = BTreeMap::new();
+        for (key, value) in metadata {
+            if entries.insert(key.clone(), value).is_some() {
+                return Err(
+                    Error::invalid("metadata", &key, "is given twice, but a job has one value for each key").into()
+                );
+            }
+        }
         Ok(Filter {
             queue: queue.namespace()?.map(|queue| queue.to_string()),
             status,
             key,
             lane,
             name: job_name,
+            metadata: (!entries.is_empty()).then(|| serde_json::json!(entries).to_string()),
+            children: no_children.then_some(false),
             since,
             until,
             q: search,

@@ -27,13 +27,16 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, job: &JobAr
     let (ledger, found) = super::find(settings, printer, job).await?;
     let found = ledger.jobs().get(found.id()).await?;
     let item = found.item();
-    let history = ledger.jobs().history(&item.id).await?;
-    let unread_signals = ledger.jobs().signals_left(&found.job, history.iter()).await?;
+    let history = ledger.jobs().life(&item.id, LifeParts::History).await?.history;
+    let unread_signals = ledger.jobs().signals_left(&found.job, history.iter().map(|(entry, _)| entry)).await?;
     if printer.is_json() {
         printer.json(&Shown { job: &found, unread_signals })?;
         return Ok(Exit::Done);
     }
-    for (name, value) in lines(&found.namespace.path(), &item, counted_attempts(&found)) {
+    // Each claim but the last has left a history entry. Release 0.5 did not record their starts.
+    let began_at = history.iter().find(|(entry, _)| entry.ended().is_some());
+    let began_at = began_at.map_or(item.claimed_at, |(_, times)| times.claimed_at.or(Some(item.created_at)));
+    for (name, value) in lines(&found.namespace.path(), &item, counted_attempts(&found), began_at) {
         printer.line(&format!("{name:<12} {value}"))?;
     }
     for file in ledger.jobs().attachments(&item.id).await? {
@@ -72,7 +75,7 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, job: &JobAr
     for Signal { name, payload } in unread_signals {
         printer.line(&format!("{:<12} signal {name} {}", "unread", single_line(&payload)))?;
     }
-    for entry in history {
+    for (entry, _) in history {
         printer.line(&format!("{:<12} {}", "history", describe_entry(&entry.into())))?;
     }
     Ok(Exit::Done)
@@ -90,7 +93,7 @@ pub(super) async fn history(settings: &Settings, printer: &Printer, job: &JobArg
     })
 }
 
-fn lines(namespace: &str, item: &Item, counted: u32) -> Vec<(&'static str, String)> {
+fn lines(namespace: &str, item: &Item, counted: u32, began_at: Option<Timestamp>) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     let mut add = |name, value: Option<String>| {
         if let Some(value) = value {
@@ -124,7 +127,7 @@ fn lines(namespace: &str, item: &Item, counted: u32) -> Vec<(&'static str, Strin
     add("started", when(item.started_at));
     add("lease until", when(item.lease_expires_at));
     add("finished", when(item.finished_at));
-    let took = item.claimed_at.zip(item.finished_at).map(|(start, end)| seconds(end.since_ms(start)));
+    let took = began_at.zip(item.finished_at).map(|(start, end)| seconds(end.since_ms(start)));
     add("took", took);
     add("progress", item.progress.clone());
     add("payload", Some(single_line(&item.payload)));

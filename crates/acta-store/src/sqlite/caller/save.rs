@@ -134,6 +134,9 @@ async fn insert(executor: &mut impl SqlExecutor, job: Job, ns: i64, names: &BTre
     let (added, detail) = (Added::new(job.clone(), ns, name), job.detail);
     executor.ask(statement!("insert_job"), &added.identity_cells()).await?;
     executor.ask(statement!("insert_standing"), &added.state_cells()).await?;
+    if added.row_to_index().is_some() {
+        executor.ask(statement!("index_metadata"), &[row, row]).await?;
+    }
     if !after.is_empty() {
         save_detail(executor, row, &detail).await?;
         let [ns, is_child, position] = [ns, 0, 1].map(Cell::Integer);
@@ -151,6 +154,10 @@ async fn update(executor: &mut impl SqlExecutor, before: &Job, job: &Job) -> Res
     if *identity != before.identity {
         let texts = codec::identity_texts(identity);
         executor.ask(statement!("save_identity"), &codec::identity_cells(job.row, identity, &texts)).await?;
+    }
+    if identity.attributes.metadata != before.identity.attributes.metadata {
+        executor.ask(statement!("prune_metadata"), &[Cell::Text(&format!("[{}]", job.row))]).await?;
+        executor.ask(statement!("index_metadata"), &[row, row]).await?;
     }
     if let Some(lane) = identity.lane.as_ref().filter(|_| before.identity.lane.is_none()) {
         executor.ask(statement!("save_lane_name"), &[row, Cell::Text(lane.as_str())]).await?;

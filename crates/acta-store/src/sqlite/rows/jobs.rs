@@ -106,6 +106,7 @@ pub(in crate::sqlite) fn delete(session: &mut Session<'_>, rows: &[u64]) -> Resu
         statement!("prune_files"),
         statement!("prune_logs"),
         statement!("prune_streams"),
+        statement!("prune_metadata"),
     ];
     tables.into_iter().try_for_each(|statement| session.db.execute(statement, [&listed]).map(drop))
 }

@@ -280,7 +280,9 @@ impl Rows for SqlRows<'_, '_> {
     fn save_identity(&mut self, row: u64, identity: &Identity) -> Result<()> {
         self.session.db.execute(statement!("unpark_job"), [row.cast_signed()])?;
         let texts = codec::identity_texts(identity);
-        self.session.db.execute(statement!("save_identity"), codec::identity_cells(row, identity, &texts)).map(drop)
+        self.session.db.execute(statement!("save_identity"), codec::identity_cells(row, identity, &texts))?;
+        self.session.db.execute(statement!("prune_metadata"), [format!("[{row}]")])?;
+        self.session.db.execute(statement!("index_metadata"), [row.cast_signed(); 2]).map(drop)
     }
 
     fn save_handled(&mut self, row: u64, mark: Option<&acta_core::Handled>) -> Result<()> {

@@ -35,16 +35,8 @@ impl Samples {
 
     /// The oldest jobs that robots hold.
     pub(super) async fn held(ledger: &Ledger, queues: &[QueueSummary]) -> Result<Self> {
-        let mut held = Self::default();
-        for state in [State::Claimed, State::Running] {
-            let busy = queues.iter().filter(|queue| queue.states.contains_key(state.word()));
-            let (busy, oldest) =
-                (busy.map(|queue| queue.namespace.clone()).collect(), JobQuery::new().state(state).oldest_first());
-            for (queue, jobs) in Self::read(ledger, busy, oldest, HELD_JOBS).await?.0 {
-                held.0.entry(queue).or_default().extend(jobs);
-            }
-        }
-        Ok(held)
+        let busy = queues.iter().filter(|queue| queue.count(State::is_held) > 0).map(|queue| queue.namespace.clone());
+        Self::read(ledger, busy.collect(), JobQuery::new().state(State::Running).oldest_first(), HELD_JOBS).await
     }
 
     pub(super) fn of(&self, queue: &Namespace) -> &[JobView] {

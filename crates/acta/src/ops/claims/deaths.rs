@@ -122,18 +122,16 @@ impl CallerOps<'_> {
     async fn held_by(&self, dead: &BTreeMap<HolderId, Label>) -> Result<BTreeMap<Namespace, Vec<(JobId, Amendment)>>> {
         let is_own = |found: &Found| self.rights.0.is_none() || self.rights.has_claimed(found);
         let mut held = BTreeMap::<_, Vec<_>>::new();
-        for state in [State::Claimed, State::Running] {
-            let mut query = Some(JobQuery::new().state(state).without_payloads().limit(BATCH));
-            while let Some(asked) = query {
-                let page = self.ledger.store().search(asked.clone()).await?;
-                for found in page.jobs.into_iter().filter(is_own) {
-                    if let Some(holder) = found.job.standing.holder().filter(|holder| dead.contains_key(&holder.id)) {
-                        let amendment = Amendment::HolderDied { holder: holder.id };
-                        held.entry(found.namespace).or_default().push((found.job.identity.id, amendment));
-                    }
+        let mut query = Some(JobQuery::new().state(State::Running).without_payloads().limit(BATCH));
+        while let Some(asked) = query {
+            let page = self.ledger.store().search(asked.clone()).await?;
+            for found in page.jobs.into_iter().filter(is_own) {
+                if let Some(holder) = found.job.standing.holder().filter(|holder| dead.contains_key(&holder.id)) {
+                    let amendment = Amendment::HolderDied { holder: holder.id };
+                    held.entry(found.namespace).or_default().push((found.job.identity.id, amendment));
                 }
-                query = page.next.map(|next| asked.after(Some(next)));
             }
+            query = page.next.map(|next| asked.after(Some(next)));
         }
         Ok(held)
     }

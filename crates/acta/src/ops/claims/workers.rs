@@ -127,15 +127,15 @@ pub struct HeldJobs {
 }
 
 impl HeldJobs {
-    /// Reads up to 1,000 claimed and 1,000 running jobs of these queues, without their payloads.
+    /// Reads up to 1,000 running jobs of these queues, without their payloads.
     pub async fn read(ledger: &Ledger, queues: Vec<Namespace>) -> Result<Self> {
         let (mut held, now) = (Self { is_complete: true, ..Self::default() }, ledger.clock().now());
-        for state in [State::Claimed, State::Running].into_iter().filter(|_| !queues.is_empty()) {
-            let mut query = JobQuery::new().state(state).oldest_first().without_payloads().limit(BATCH);
-            query.within.clone_from(&queues);
+        if !queues.is_empty() {
+            let mut query = JobQuery::new().state(State::Running).oldest_first().without_payloads().limit(BATCH);
+            query.within = queues;
             let page = ledger.store().search(query).await?;
             held.is_complete &= page.next.is_none();
-            for found in page.jobs.into_iter().filter(|found| found.job.standing.state == state) {
+            for found in page.jobs {
                 if let Some(robot) =
                     found.job.standing.claimed_by.clone().filter(|_| !found.job.standing.is_lapsed(now))
                 {

@@ -37,7 +37,7 @@ pub struct Jobs {
 }
 
 /// A page of jobs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct JobPage {
     /// The jobs.

@@ -17,7 +17,7 @@ use acta_core::value::if_found;
 use acta_core::{Error, Family, Label, Namespace, Result};
 use acta_store::health::Recurring;
 
-use super::{Author, BATCH, CallerOps, JobView, SummaryOptions, Target};
+use super::{Author, BATCH, CallerOps, JobPage, JobView, SummaryOptions, Target};
 use crate::Ledger;
 use crate::access::grants::Right;
 use crate::maintenance::purge_step;
@@ -46,6 +46,15 @@ impl Queue {
     /// The queue's name.
     pub fn namespace(&self) -> &Namespace {
         &self.namespace
+    }
+
+    /// A page of the queue's matching jobs, as from [`Jobs::list`](super::Jobs::list). It is empty if the queue has had
+    /// no job yet.
+    pub async fn find(&self, query: JobQuery) -> Result<JobPage> {
+        match self.ledger.jobs().list(query.queue(&self.namespace)).await {
+            Err(Error::NotFound { what: "queue", .. }) => Ok(JobPage::default()),
+            page => page,
+        }
     }
 
     /// Stops claims. Running jobs finish.

@@ -184,7 +184,7 @@ macro_rules! sent {
 
 sent! {
     exchange settle heartbeat report spawn changed write_file file_chunk lanes append_log awaits_limits read_log
-    attachments config policies handled_counts limit_usage search failures oldest_ready queues trends cancelled_dependents
+    attachments config policies handled_counts limit_usage failures oldest_ready queues trends cancelled_dependents
 }
 
 /// Builds some calls from the reads that a server answers.
@@ -197,6 +197,12 @@ macro_rules! derive_or_route {
     ($this:ident.count_children($ids:ident, $first:ident)) => {
         derived::each($ids, |id| $this.child_counts(id, $first)).await
     };
+    ($this:ident.search($query:ident)) => {{
+        // A server of release 0.5 ignores these conditions, so an action would change jobs that were not meant.
+        let mut page = $this.search($query.clone()).await?;
+        page.jobs.retain(|found| $query.matches_attributes(&found.job.identity));
+        Ok(page)
+    }};
     ($this:ident.existing($queues:ident)) => { derived::existing($this, $queues).await };
     ($this:ident.sift($query:ident, $sieve:ident)) => {{
         drop($sieve);

@@ -78,6 +78,10 @@ BEGIN
     SET payload = new.payload, key = new.key, lease_ms = new.lease_ms, backoff = coalesce(new.backoff, named.backoff),
         traceparent = new.traceparent, attributes = new.attributes
     WHERE j.job = of_job RETURNING j.id INTO replaced;
+    DELETE FROM acta.metadata m WHERE m.job = of_job;
+    IF new.attributes ? 'metadata' THEN
+        PERFORM acta._index_metadata(ARRAY[of_job]);
+    END IF;
     UPDATE acta.standing s
     SET priority = new.priority, max_attempts = new.max_attempts, flags = s.flags & ~{OPTION_FLAGS} | new_flags
     WHERE s.job = of_job

@@ -138,6 +138,7 @@ BEGIN
     END IF;
     IF batch.has_attributes THEN
         PERFORM acta._take_uploads(space.path, placed, now_ms);
+        PERFORM acta._index_metadata(array_agg(p.job)) FROM unnest(placed) p WHERE p.attributes ? 'metadata';
     END IF;
     IF takes_keys THEN
         PERFORM acta._assign_keys(space.ns, placed);

@@ -27,6 +27,9 @@ BEGIN
     IF 'steps' = ANY (used) THEN
         DELETE FROM acta.steps t WHERE t.job = ANY (of_jobs);
     END IF;
+    IF 'metadata' = ANY (used) THEN
+        DELETE FROM acta.metadata m WHERE m.job = ANY (of_jobs);
+    END IF;
     IF 'others' = ANY (used) THEN
         DELETE FROM acta.signals g WHERE g.job = ANY (of_jobs);
         DELETE FROM acta.logs l WHERE l.job = ANY (of_jobs);
@@ -47,7 +50,7 @@ DECLARE
 BEGIN
     SELECT min(j), max(j) INTO low, high FROM unnest(of_jobs) j;
     IF high - low > 100 * cardinality(of_jobs) THEN
-        RETURN '{links,details,events,steps,others}';
+        RETURN '{links,details,events,steps,metadata,others}';
     END IF;
     RETURN array_remove(ARRAY[
         CASE WHEN EXISTS (SELECT FROM acta.links WHERE job BETWEEN low AND high)
@@ -55,6 +58,7 @@ BEGIN
         CASE WHEN EXISTS (SELECT FROM acta.details WHERE job BETWEEN low AND high) THEN 'details' END,
         CASE WHEN EXISTS (SELECT FROM acta.events WHERE job BETWEEN low AND high) THEN 'events' END,
         CASE WHEN EXISTS (SELECT FROM acta.steps WHERE job BETWEEN low AND high) THEN 'steps' END,
+        CASE WHEN EXISTS (SELECT FROM acta.metadata WHERE job BETWEEN low AND high) THEN 'metadata' END,
         CASE WHEN EXISTS (SELECT FROM acta.signals WHERE job BETWEEN low AND high)
                OR EXISTS (SELECT FROM acta.logs WHERE job BETWEEN low AND high)
                OR EXISTS (SELECT FROM acta.streams WHERE job BETWEEN low AND high)

@@ -63,6 +63,16 @@ SELECT j.job FROM json_array_elements_text($4::json) q CROSS JOIN LATERAL (
     ORDER BY {column} DESC, job DESC LIMIT $3) j
 ORDER BY j.job DESC LIMIT $3
 
+-- name: search_metadata
+-- The range has the same reason as in `search_column`.
+SELECT m.job
+FROM json_array_elements($4::json) q,
+     acta._metadata_digest((q ->> 0)::integer, (q ->> 1)::boolean, q ->> 2, q ->> 3) d, LATERAL (
+    SELECT job FROM acta.metadata
+    WHERE digest BETWEEN d AND d AND (digest, job) >= (d, $1) AND (digest, job) <= (d, $2)
+    ORDER BY digest DESC, job DESC LIMIT $3) m
+ORDER BY m.job DESC LIMIT $3
+
 -- name: newest_by_key
 SELECT * FROM acta._newest_by_key($1, $2, $3)
 

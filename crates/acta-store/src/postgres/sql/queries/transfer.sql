@@ -46,6 +46,10 @@ FROM acta.standing s JOIN acta.jobs j ON j.job = s.job
 WHERE s.ns = $1 AND s.due_at > $2 AND s.lease_expires_at > $2
 LIMIT 1
 
+-- name: index_all_metadata
+SELECT acta._index_metadata(array_agg(job)) FROM acta.jobs WHERE strpos(attributes, '"metadata"') > 0
+GROUP BY job >> 16
+
 -- name: is_used
 SELECT EXISTS (SELECT 1 FROM acta.namespaces) OR EXISTS (SELECT 1 FROM acta.names)
 

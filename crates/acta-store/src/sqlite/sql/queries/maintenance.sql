@@ -54,6 +54,9 @@ DELETE FROM acta_logs WHERE job IN (SELECT value FROM json_each(?1))
 -- name: prune_streams
 DELETE FROM acta_streams WHERE job IN (SELECT value FROM json_each(?1))
 
+-- name: prune_metadata
+DELETE FROM acta_metadata WHERE job IN (SELECT value FROM json_each(?1))
+
 -- name: mark_deleted
 UPDATE acta_namespaces SET path = '/' || ns WHERE ns = ?1
 

@@ -67,6 +67,21 @@ SELECT job FROM acta_jobs INDEXED BY acta_jobs_lane
 WHERE job >> 12 = ?6 AND lane = ?5 AND job BETWEEN ?1 AND ?2 AND ns IN (SELECT value FROM json_each(?4))
 ORDER BY job DESC LIMIT ?3
 
+-- name: search_metadata
+SELECT j.job FROM json_each(?4) q CROSS JOIN acta_jobs j
+WHERE j.job IN (SELECT job FROM acta_metadata m INDEXED BY acta_metadata_entry
+                WHERE m.ns = q.value ->> 0 AND m.is_child = q.value ->> 1 AND m.key = q.value ->> 2
+                  AND m.value = q.value ->> 3 AND m.job BETWEEN ?1 AND ?2
+                ORDER BY m.job DESC LIMIT ?3)
+ORDER BY j.job DESC LIMIT ?3
+
+-- name: index_metadata
+-- Of the rows from ?1 to ?2, unless the ledger admits a release that would not maintain the index.
+INSERT OR IGNORE INTO acta_metadata (job, key, value, ns, is_child)
+SELECT j.job, m.key, m.value, j.ns, json_type(j.attributes, '$.parent') IS NOT NULL
+FROM acta_jobs j, json_each(iif(json_valid(j.attributes), j.attributes, '{}'), '$.metadata') m
+WHERE j.job BETWEEN ?1 AND ?2 AND m.type = 'text' AND (SELECT oldest_format FROM acta_ledger) >= 26
+
 -- name: search_status
 -- Finds the job names of each group by skipping through the index, then merges the first rows of each.
 WITH RECURSIVE g (ns, counter, name) AS (
