@@ -6,6 +6,7 @@
 //   data-confirm             the consequence to confirm first
 //   data-note                the confirmation asks for a note instead of a reason
 //   data-bulk                the name of a bulk action, with % for its jobs, which are counted first
+//   data-fork                the step from which to fork a job, after a dry run has named what runs again
 //   data-target              what the jobs of a bulk action have in common
 //   data-done, data-then     the message to show or the page to open afterwards
 
@@ -16,6 +17,8 @@ import { clearSelection, selectedIds } from "./selection.js";
 
 /** The most jobs that one request of a bulk action by filter changes. */
 const BULK_PAGE = 500;
+/** The most steps that the confirmation of a fork names. */
+const MAX_REPEATS = 30;
 
 /**
  * Resolves to the fields to add to the request, or to null if the user declines.
@@ -51,6 +54,20 @@ async function post(button) {
   else if (path.endsWith("/retry")) toast(retried(done, result));
   else toastDone(done, result);
   await refresh();
+}
+
+/** @param {HTMLElement} button */
+async function fork(button) {
+  const { post: path = "", fork: fromStep } = button.dataset;
+  /** @type {{repeats: string[]}} */
+  const { repeats } = await api("POST", path, { fromStep, dryRun: true });
+  const listed = repeats.slice(0, MAX_REPEATS).map((name) => `“${name}”`);
+  if (repeats.length > MAX_REPEATS) listed.push(`${repeats.length - MAX_REPEATS} more`);
+  button.dataset.confirm = `A new job keeps the earlier steps, and runs these again: ${listed.join(", ")}. This job is not changed.`;
+  const confirmed = await confirm(button, `Fork from “${fromStep}”`);
+  if (!confirmed) return;
+  const { id } = await api("POST", path, { fromStep, ...confirmed });
+  location.assign(`${root}/ui/jobs/${encodeURIComponent(id)}`);
 }
 
 /**
@@ -187,5 +204,5 @@ async function remove(button) {
   await refresh();
 }
 
-onClick("[data-post]", (button) => whileBusy(button, button.dataset.bulk ? postInBulk : post));
+onClick("[data-post]", (button) => whileBusy(button, button.dataset.bulk ? postInBulk : button.dataset.fork ? fork : post));
 onClick("[data-delete]", (button) => whileBusy(button, remove));

@@ -3,8 +3,9 @@
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
-use super::{Claim, ClaimAnswer, ClaimOptions, Swap};
+use super::{Claim, ClaimAnswer, ClaimOptions, Delivered, Swap, TimedStep};
 use crate::model::JobSpec;
+use crate::model::stream::Chunk;
 use crate::value::{JobId, Namespace, State};
 
 /// Jobs to add to one queue, all or none.
@@ -22,6 +23,19 @@ pub struct JobBatch {
     pub only_if: Option<Box<Swap>>,
     /// A claim on the same queue, which a store may make in the same commit.
     pub carried: Option<Arc<CarriedClaim>>,
+    /// The only job is a fork. If it is new, it gets this in the same commit.
+    pub inheritance: Option<Arc<Inheritance>>,
+}
+
+/// What a fork takes over from its original, which is in the same queue.
+#[derive(Clone, Debug)]
+pub struct Inheritance {
+    /// The original's row and id.
+    pub original: (u64, JobId),
+    /// The saved steps before the cut, as they are stored.
+    pub steps: Vec<TimedStep>,
+    /// The parts of its stream that those steps cover.
+    pub chunks: Vec<Chunk>,
 }
 
 /// The claim of a waiting worker, made right after an add and by the usual rules. It never makes the add fail.
@@ -40,7 +54,7 @@ pub struct CarriedClaim {
 impl JobBatch {
     /// A batch of these jobs.
     pub fn new(namespace: Namespace, jobs: Vec<JobSpec>) -> Self {
-        Self { namespace, jobs, is_shared: false, only_if: None, carried: None }
+        Self { namespace, jobs, is_shared: false, only_if: None, carried: None, inheritance: None }
     }
 
     /// Sets `is_shared`.
@@ -51,6 +65,24 @@ impl JobBatch {
     /// Sets `only_if`.
     pub fn only_if(self, swap: Option<Swap>) -> Self {
         Self { only_if: swap.map(Box::new), ..self }
+    }
+}
+
+/// A store's answer for one job of an add.
+pub trait AddAnswer {
+    /// The job's id, if this call has added it.
+    fn created(&self) -> Option<&JobId>;
+}
+
+impl AddAnswer for Enqueued {
+    fn created(&self) -> Option<&JobId> {
+        self.created.then_some(&self.id)
+    }
+}
+
+impl AddAnswer for Delivered {
+    fn created(&self) -> Option<&JobId> {
+        if let Self::Now { id, created: true, .. } = self { Some(id) } else { None }
     }
 }
 

@@ -29,6 +29,7 @@ pub(crate) mod store;
 pub(crate) mod stream;
 pub(crate) mod timed_contents;
 pub(crate) mod transfer;
+pub(crate) mod units;
 pub(crate) mod workflow;
 
 pub use amend::*;
@@ -57,4 +58,5 @@ pub use store::*;
 pub use stream::*;
 pub use timed_contents::*;
 pub use transfer::*;
+pub use units::*;
 pub use workflow::*;

@@ -56,6 +56,8 @@ pub enum RecordKind {
     Identity,
     /// The SQLite outboxes that workers relay, by ledger, file and table.
     Outbox,
+    /// The places of a job's steps in the lines of limits, by job.
+    Places,
 }
 
 impl RecordKind {
@@ -74,6 +76,7 @@ impl RecordKind {
             Self::Import => "import",
             Self::Mapping => "mapping",
             Self::Outbox => "outbox",
+            Self::Places => "places",
             Self::Process => "process",
             Self::Receipt => "claim",
             Self::Request => "request",

@@ -117,6 +117,9 @@ forwardable!(
         /// later is kept. `None` ends the hold.
         async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()>;
 
+        /// Charges a step to a limit's rate and windows, or gives it a place in line.
+        async fn take_units(&self, request: UnitRequest) -> Result<StepTurn>;
+
         /// Applies the current retention to finished jobs, even if that shortens it. Other ids are ignored.
         async fn apply_retention(&self, namespace: Namespace, ids: Vec<JobId>) -> Result<()>;
 

@@ -58,7 +58,7 @@ impl Edges {
             for (_, value) in spawns(contents, job.row) {
                 for child in Spawned::from_step(value).iter().filter(|step| !step.detached).flat_map(Spawned::created) {
                     self.children.entry(id.clone()).or_default().push(child.clone());
-                    self.parents.insert(child.clone(), vec![id.clone()]);
+                    self.parents.entry(child.clone()).or_default().push(id.clone());
                 }
             }
         }
@@ -244,7 +244,8 @@ impl Links for MemoryQueue {
     }
 
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>> {
-        let parent = self.related(&self.id_of(row)?, |edges| &edges.parents).pop();
+        let parents = self.related(&self.id_of(row)?, |edges| &edges.parents);
+        let parent = parents.into_iter().min_by_key(|id| self.summary(id).map(|job| job.row));
         Ok(parent.filter(|id| self.status(id) == LinkStatus::Cancelled))
     }
 

@@ -5,7 +5,9 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{FailedJob, Identity, Interruptions, Job, MAX_EDGES, Span, bounded, check_quantity, check_timeout};
+use crate::model::{
+    FailedJob, ForkOrigin, Identity, Interruptions, Job, MAX_EDGES, Span, bounded, check_quantity, check_timeout,
+};
 use crate::value::{Attachment, AttachmentId, Error, JobId, Label, Name, Result, State, Timestamp};
 
 /// The most entries in a job's metadata.
@@ -82,8 +84,8 @@ pub struct Attributes {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) follower: Option<Box<Name>>,
-    /// See [`Identity::interruptions`]. Only this, `handled`, `withdrawn`, `stream` and `typed` change later, unless
-    /// the job is replaced.
+    /// See [`Identity::interruptions`]. Only this, `handled`, `withdrawn`, `stream`, `forks` and `typed` change later,
+    /// unless the job is replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) interruptions: Option<Box<Interruptions>>,
@@ -99,6 +101,14 @@ pub struct Attributes {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub(crate) stream: Option<Box<JobId>>,
+    /// See [`Identity::fork_of`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) fork_of: Option<Box<ForkOrigin>>,
+    /// See [`Identity::forks`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub(crate) forks: Option<Box<[JobId]>>,
 }
 
 /// What an enqueue does if the deduplication key is taken.
@@ -266,6 +276,8 @@ pub fn initial_attributes(job: &Identity) -> Attributes {
         handled: None,
         withdrawn: false,
         stream: None,
+        fork_of: None,
+        forks: None,
         typed: false,
         interruptions: None,
         parent: None,

@@ -9,6 +9,9 @@ use crate::model::{Identity, JobSpec, QueueConfig};
 use crate::model::{Quota, Rate, Windows};
 use crate::value::{Error, JobId, Json, Label, Name, Namespace, Result, Timestamp, check_size, pointer};
 
+/// The job name of a limit that counts only the steps which name it.
+#[doc(hidden)]
+pub const STEPS_ONLY: &str = "acta.steps";
 /// The most queues that a limit can be shared with.
 #[doc(hidden)]
 pub const MAX_SHARERS: usize = 20;
@@ -19,7 +22,8 @@ pub(crate) const MAX_NAMED: usize = 5;
 
 /// A limit on a queue. One with neither `job` nor `by` is the queue's overall limit.
 ///
-/// A queue has at most one overall limit, and each job is under at most one other.
+/// A queue has at most one overall limit, and each job is under at most one other. A step may use any of them, and
+/// further ones that count [only steps](Limit::steps_only).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(from = "StoredLimit")]
@@ -27,7 +31,7 @@ pub(crate) const MAX_NAMED: usize = 5;
 pub struct Limit {
     /// Unique within the queue.
     pub name: Name,
-    /// It applies only to jobs with this name.
+    /// It counts only the starts of jobs with this name. With `acta.steps`, it counts only steps.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<Name>,
     /// A JSON pointer into the payload. Each value there is a partition with a quota of its own.
@@ -93,6 +97,16 @@ impl Limit {
         Ok(Self { job: Some(Name::new("job", name)?), ..self })
     }
 
+    /// Makes the limit count only the steps that name it, and not the starts of jobs.
+    pub fn steps_only(self) -> Self {
+        Self { job: Some(Name::trusted(STEPS_ONLY)), ..self }
+    }
+
+    /// Whether the limit counts no starts of jobs.
+    pub fn is_steps_only(&self) -> bool {
+        self.job.as_ref().is_some_and(|name| name.as_str() == STEPS_ONLY)
+    }
+
     /// Partitions the limit by a JSON pointer such as `/tenant`. Jobs with no scalar value there share one partition.
     pub fn by(self, pointer: &str) -> Self {
         Self { by: Some(pointer.into()), ..self }
@@ -110,8 +124,17 @@ impl Limit {
     }
 
     fn partition_for(&self, name: Option<&Name>, payload: &Json) -> Option<String> {
-        let value = || self.by.as_ref().and_then(|by| pointer::scalar_at(payload.as_str(), by));
-        (self.job.is_none() || self.job.as_ref() == name).then(|| value().unwrap_or_default())
+        (self.job.is_none() || self.job.as_ref() == name).then(|| self.value_in(payload))
+    }
+
+    fn value_in(&self, payload: &Json) -> String {
+        self.by.as_ref().and_then(|by| pointer::scalar_at(payload.as_str(), by)).unwrap_or_default()
+    }
+
+    /// The key of the partition that a job's steps use, whatever its name.
+    #[doc(hidden)]
+    pub fn key_for(&self, job: &Identity) -> String {
+        format!("{}:{}", self.name, self.value_in(&job.payload))
     }
 
     /// Makes the jobs of another queue count against the same quota.
@@ -140,6 +163,11 @@ impl Limit {
             return Err(Error::invalid("owner", &owner.path(), "is chosen by the ledger; use sharedWith"));
         }
         self.by.iter().try_for_each(|by| pointer::check("by", by))?;
+        let mut concurrencies = self.partitions.values().chain([&self.quota]).filter_map(|quota| quota.concurrency);
+        if let Some(jobs) = concurrencies.next().filter(|_| self.is_steps_only()) {
+            let why = "counts running jobs; a limit for steps takes a rate or windows";
+            return Err(Error::invalid("concurrency", &jobs.to_string(), why));
+        }
         check_size("number of queues in sharedWith", self.shared_with.len(), MAX_SHARERS)?;
         for value in self.partitions.keys() {
             if self.by.is_none() || value.chars().count() > pointer::MAX_CHARS || self.partitions.len() > MAX_OVERRIDES
@@ -166,11 +194,12 @@ impl QueueConfig {
             limit.check()?;
             let overlaps = |other: &&Limit| {
                 let share_jobs = other.job.is_none() || limit.job.is_none() || other.job == limit.job;
-                other.name == limit.name || (other.is_overall() == limit.is_overall() && share_jobs)
+                let count_starts = !other.is_steps_only() && !limit.is_steps_only();
+                other.name == limit.name || (other.is_overall() == limit.is_overall() && share_jobs && count_starts)
             };
             let why = match self.limits[..index].iter().find(overlaps) {
                 Some(other) => format!(
-                    "overlaps the limit {}; a queue may have one overall limit, and each job one more",
+                    "overlaps the limit {}; a queue may have one overall limit, and each job one more, besides those only for steps",
                     other.name
                 ),
                 None if index == MAX_LIMITS => format!("exceeds the maximum of {MAX_LIMITS} limits per queue"),

@@ -7,6 +7,8 @@
 //! | --- | --- | --- |
 //! | None | Past starts have used up the rate (GCRA) | The interval between starts |
 //! | `LENGTH/SLICE` | The slice's last start leaves the window of that length | The units of the slice's starts |
+//! | `LENGTH/stepSLICE` | The same, for steps. They may be charged ahead of their time | The units of those steps |
+//! | `line/…` | See [`Line`](super::line::Line) | |
 //! | `hold` | No job may start | |
 //! | `need/NAME` | No job may start | The units that a costly job of that name is waiting for |
 //! | `turn` | The queue waits for its turn at a shared limit | Since when, which is its place in line |
@@ -60,10 +62,24 @@ pub(crate) fn untagged(stored: &str) -> (&str, &str) {
     after_length.and_then(|(_, rest)| rest.rsplit_once(' ')).unwrap_or((stored, ""))
 }
 
-/// The tag of a window's current slice, and the time until which a start counts in it.
-pub(crate) fn current_slice(window: Rate, now_us: i64) -> (String, i64) {
-    let length_ms = window.period.as_millis();
-    (format!("{length_ms}/{}", now_us / 1_000 * SLICES / length_ms), now_us + length_ms * 1_000)
+/// What takes units, and when.
+#[derive(Clone, Copy)]
+pub(crate) enum Use {
+    Start { at_us: i64 },
+    Step { at_us: i64 },
+}
+
+impl Use {
+    pub(crate) fn at_us(self) -> i64 {
+        let (Self::Start { at_us } | Self::Step { at_us }) = self;
+        at_us
+    }
+
+    /// The tag of its slice of a window, and the time until which it counts there.
+    pub(crate) fn slice(self, window: Rate) -> (String, i64) {
+        let (length_ms, kind) = (window.period.as_millis(), if let Self::Step { .. } = self { "step" } else { "" });
+        (format!("{length_ms}/{kind}{}", self.at_us() / 1_000 * SLICES / length_ms), self.at_us() + length_ms * 1_000)
+    }
 }
 
 /// One partition at one moment.
@@ -140,6 +156,11 @@ impl Meter<'_> {
     /// When a job may start again, if none may now.
     pub(crate) fn next_start_us(&self) -> Option<i64> {
         let needed = self.required(self.needs().map(|need| need.interval_us).fold(1, i64::max));
+        self.free_at_us(needed).or_else(|| self.needs().map(|need| need.until_us).max())
+    }
+
+    /// When so many units are free and no hold is in force, if that is not now.
+    pub(crate) fn free_at_us(&self, needed: i64) -> Option<i64> {
         let of_rate = self.pace().map(|pace| pace.until_us - (self.burst() - needed) * pace.interval_us);
         let of_windows = self.quota.windows.rates().filter_map(|window| {
             let mut slices: Vec<_> = self.slices(window).collect();
@@ -152,8 +173,7 @@ impl Meter<'_> {
             });
             last_to_leave.map(|slice| slice.until_us)
         });
-        let free_at = of_windows.chain(of_rate).chain(self.held_until_us()).max().filter(|at| *at > self.now_us);
-        free_at.or_else(|| self.needs().map(|need| need.until_us).max())
+        of_windows.chain(of_rate).chain(self.held_until_us()).max().filter(|at| *at > self.now_us)
     }
 
     /// Whether recent starts, a hold or a need still count.

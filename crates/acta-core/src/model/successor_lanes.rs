@@ -2,7 +2,7 @@
 
 use crate::value::{JobId, Label};
 
-const PREFIX: &str = "after:";
+pub(crate) const PREFIX: &str = "after:";
 
 /// The name that is tried first.
 pub fn first(job: &JobId) -> Label {

@@ -19,7 +19,8 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn add_causes(&mut self, row: u64, job: &JobState, diagnosis: &mut Diagnosis) -> Result<()> {
         let (identity, detail) = (self.rows.outline(row)?, self.rows.detail(row)?);
         let lane = identity.lane.as_ref().map(|name| self.rows.lane(name)).transpose()?.flatten();
-        let limited = self.limited(row)?;
+        let (limited, in_line) = (self.limited(row)?, self.steps_in_line(&identity.id, job)?);
+        let in_line_until = in_line.as_ref().and_then(|cause| cause.until);
         let when = |applies: bool, code, message: &str| applies.then(|| Cause::new(code, message));
         let until = |until| move |cause| Cause { until, ..cause };
         let behind = |cause| Cause { blockers: diagnosis.blocker.iter().map(|job| job.id.clone()).collect(), ..cause };
@@ -48,7 +49,9 @@ impl<R: Rows> Rules<'_, R> {
             )
             .map(behind),
             wait.map(until(job.wait_until)),
-            when(job.run_at > Some(self.now), CauseCode::Deferred, delay).map(until(job.run_at)),
+            when(job.run_at > Some(self.now) && job.run_at != in_line_until, CauseCode::Deferred, delay)
+                .map(until(job.run_at)),
+            in_line.clone(),
             limited.clone(),
             when(is_behind, CauseCode::BehindOthers, "other eligible jobs are ahead of it").map(behind),
             when(takes_turns, CauseCode::TakingTurns, &diagnosis.advice),
@@ -59,6 +62,10 @@ impl<R: Rows> Rules<'_, R> {
             let holder = cause.blockers.iter().find_map(|id| self.rows.find(id).transpose()).transpose()?;
             diagnosis.blocker = holder.map(|(row, holder)| self.blocker(row, &holder)).transpose()?;
             (diagnosis.reason, diagnosis.until, diagnosis.advice) = (cause.code, cause.until, cause.message);
+        }
+        if let Some(cause) = in_line.filter(|_| diagnosis.reason == CauseCode::Deferred && job.run_at == in_line_until)
+        {
+            (diagnosis.reason, diagnosis.advice) = (cause.code, cause.message);
         }
         if job.lost_leases >= APART_AFTER {
             let count = job.lost_leases;

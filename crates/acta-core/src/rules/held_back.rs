@@ -6,7 +6,7 @@ use super::candidates::cost_of;
 use super::gate::name_of;
 use super::{Rows, Rules};
 use crate::interface::{Claimant, Operated, Outcome};
-use crate::model::{APART_AFTER, Identity, Throttle, current_slice, tagged};
+use crate::model::{APART_AFTER, Identity, Throttle, Use, tagged};
 use crate::value::{JobId, Label, Namespace, Result, Timestamp};
 
 impl<R: Rows> Rules<'_, R> {
@@ -36,24 +36,25 @@ impl<R: Rows> Rules<'_, R> {
     pub(super) fn release_unstarted(&mut self, id: &JobId, claimant: &Claimant) -> Result<Operated> {
         let (row, mut job) = self.held(id, claimant)?;
         if let Some(claimed_at) = job.claimed_at {
-            let identity = self.rows.identity(row)?;
-            self.refund(&identity, claimed_at)?;
+            let (identity, policy) = (self.rows.identity(row)?, self.policy()?);
+            // A rate needs no refund, because it soon recovers.
+            for key in policy.limit_key(&identity).into_iter().chain(policy.overall_key()) {
+                self.refund_windows(&key, &identity, claimed_at)?;
+            }
         }
         let settled = self.end_claim(row, &mut job, &Outcome::Release, Outcome::Release.mark(), None)?;
         Ok(Operated { state: settled.state, changed: true, cancel_requested: false })
     }
 
-    /// Returns the units of a claim to the slices that counted them. A rate needs none, because it soon recovers.
-    fn refund(&mut self, job: &Identity, claimed_at: Timestamp) -> Result<()> {
+    /// Returns the units of a claim to the slices of a partition that counted them.
+    pub(super) fn refund_windows(&mut self, key: &str, job: &Identity, claimed_at: Timestamp) -> Result<()> {
         let (policy, own) = (self.policy()?, self.rows.queue().namespace.clone());
-        for key in policy.limit_key(job).into_iter().chain(policy.overall_key()) {
-            let sharers = policy.limit_of(&key).map_or_default(|limit| limit.shared_with.as_slice());
-            for window in policy.quota(&key).windows.rates() {
-                let slice = tagged(&key, &current_slice(window, claimed_at.as_millis() * 1_000).0);
-                for queue in [&own].into_iter().chain(sharers) {
-                    if self.reduce_slice(queue, &slice, cost_of(job))? {
-                        break;
-                    }
+        let sharers = policy.limit_of(key).map_or_default(|limit| limit.shared_with.as_slice());
+        for window in policy.quota(key).windows.rates() {
+            let slice = tagged(key, &Use::Start { at_us: claimed_at.as_millis() * 1_000 }.slice(window).0);
+            for queue in [&own].into_iter().chain(sharers) {
+                if self.reduce_slice(queue, &slice, cost_of(job))? {
+                    break;
                 }
             }
         }

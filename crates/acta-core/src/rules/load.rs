@@ -7,10 +7,9 @@ use std::sync::Arc;
 use super::candidates::{Candidate, Slot, cost_of};
 use super::{Rows, Rules};
 use crate::interface::Operated;
+use crate::model::line::LINE;
 use crate::model::sharing::owner_among;
-use crate::model::{
-    HOLD, LimitUsage, MAX_PERIOD_MS, Meter, NEED, QueueConfig, Throttle, current_slice, tagged, untagged,
-};
+use crate::model::{HOLD, LimitUsage, MAX_PERIOD_MS, Meter, NEED, QueueConfig, Throttle, Use, tagged, untagged};
 use crate::value::{Error, JobId, Name, Namespace, Result, Timestamp};
 
 /// The slots and throttles in use, by limit key, in all the queues that share the limit.
@@ -31,8 +30,8 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Adds the slots and throttles of a queue that has the settings `config`.
-    fn add(&mut self, rows: &mut dyn Rows, config: &QueueConfig) -> Result<()> {
+    /// Adds the throttles of a queue that has the settings `config`, and maybe its slots.
+    fn add(&mut self, rows: &mut dyn Rows, config: &QueueConfig, with_slots: bool) -> Result<()> {
         let queue = rows.queue().namespace.clone();
         for limit in self.policy.limits.iter().filter(|limit| limit.shared_with.contains(&queue)) {
             self.sharers
@@ -40,7 +39,7 @@ impl Load {
                 .or_default()
                 .extend(config.limit(&limit.name).map(|_| queue.clone()));
         }
-        for (id, key) in rows.slots(config)? {
+        for (id, key) in if with_slots { rows.slots(config)? } else { Vec::new() } {
             for key in config.overall_key().into_iter().chain(key) {
                 if self.counts(&key, &queue) {
                     self.holders.entry(key).or_default().push(id.clone());
@@ -72,11 +71,11 @@ impl Load {
     }
 
     /// The queue that stores a partition's usage.
-    fn owner_of(&self, key: &str) -> &Namespace {
+    pub(super) fn owner_of(&self, key: &str) -> &Namespace {
         owner_among(self.sharers_of(key).iter().chain([&self.queue])).unwrap_or(&self.queue)
     }
 
-    fn meter(&self, key: &str) -> Meter<'_> {
+    pub(super) fn meter(&self, key: &str) -> Meter<'_> {
         let throttles = self.throttles.get(key).map_or_default(Vec::as_slice);
         Meter { quota: self.policy.quota(key), throttles, now_us: self.now_us }
     }
@@ -86,17 +85,20 @@ impl Load {
         key.clone().into_iter().chain(self.policy.overall_key())
     }
 
-    /// The throttles that change when jobs of one partition start.
-    fn charged(&self, key: &str, units: i64) -> Vec<(String, Throttle)> {
+    /// The throttles that change when a partition's units are taken.
+    pub(super) fn charged(&self, key: &str, units: i64, by: Use) -> Vec<(String, Throttle)> {
         let (meter, mut changed) = (self.meter(key), Vec::new());
         if let Some(Throttle { until_us, interval_us }) = meter.pace() {
-            changed.push((key.to_owned(), Throttle::new(until_us + units * interval_us, interval_us)));
+            changed.push((key.to_owned(), Throttle::new(until_us.max(by.at_us()) + units * interval_us, interval_us)));
         }
         for window in meter.quota.windows.rates() {
-            let (slice, until_us) = current_slice(window, self.now_us);
+            let (slice, mut until_us) = by.slice(window);
             let stored = tagged(key, &slice);
-            let before = self.stored[self.owner_of(key)].get(&stored).map_or(0, |slice| slice.interval_us);
-            changed.push((stored, Throttle::new(until_us, before + units)));
+            let before = self.stored[self.owner_of(key)].get(&stored).copied().unwrap_or(Throttle::ENDED);
+            if let Use::Step { .. } = by {
+                until_us = until_us.max(before.until_us);
+            }
+            changed.push((stored, Throttle::new(until_us, before.interval_us + units)));
         }
         changed
     }
@@ -194,20 +196,26 @@ impl Load {
 impl<R: Rows> Rules<'_, R> {
     /// The slots and throttles in use, if the queue has limits.
     pub(super) fn limit_load(&mut self) -> Result<Option<Load>> {
+        if self.policy()?.limits.is_empty() { Ok(None) } else { self.load(true).map(Some) }
+    }
+
+    /// The throttles in use, without the slots.
+    pub(super) fn throttle_load(&mut self) -> Result<Load> {
+        self.load(false)
+    }
+
+    fn load(&mut self, with_slots: bool) -> Result<Load> {
         let (policy, now_us) = (self.policy()?, self.now.as_millis() * 1_000);
-        if policy.limits.is_empty() {
-            return Ok(None);
-        }
         let (holders, throttles, stored, sharers, yielded, refused) = Default::default();
         let queue = self.rows.queue().namespace.clone();
         let mut load =
             Load { queue, policy: Arc::clone(&policy), holders, throttles, stored, sharers, yielded, refused, now_us };
-        load.add(self.rows, &policy)?;
+        load.add(self.rows, &policy, with_slots)?;
         for queue in policy.sharers() {
             let config = self.rows.config_of(queue)?;
-            self.rows.in_other(queue, &mut |rows| load.add(rows, &config))?;
+            self.rows.in_other(queue, &mut |rows| load.add(rows, &config, with_slots))?;
         }
-        Ok(Some(load))
+        Ok(load)
     }
 
     /// Lifts the needs that are met or half expired, for the jobs that a claim for `names` could take.
@@ -281,7 +289,11 @@ impl<R: Rows> Rules<'_, R> {
         }
         let mut changed = BTreeMap::from([(&load.queue, load.leave_lines(units.keys()))]);
         for (key, units) in &units {
-            changed.entry(load.owner_of(key)).or_default().extend(load.charged(key, *units));
+            changed.entry(load.owner_of(key)).or_default().extend(load.charged(
+                key,
+                *units,
+                Use::Start { at_us: load.now_us },
+            ));
         }
         for (queue, mut throttles) in changed.into_iter().filter(|(_, throttles)| !throttles.is_empty()) {
             self.in_queue(queue, |rows| rows.save_throttles(std::mem::take(&mut throttles), load.now_us))?;
@@ -302,16 +314,24 @@ impl<R: Rows> Rules<'_, R> {
             }
             None => (load.stored.keys().filter(|queue| load.counts(key, queue)).collect(), Throttle::ENDED),
         };
-        let save = |rows: &mut dyn Rows| rows.save_throttles([(tagged(key, HOLD), hold)].into(), load.now_us);
+        let mut changed = BTreeMap::from([(tagged(key, HOLD), hold)]);
+        if until.is_none() {
+            // Its steps have been told to come back after the hold.
+            let line = load.meter(key).throttles.iter().filter(|(tag, _)| tag.starts_with(LINE));
+            changed.extend(line.map(|(tag, _)| (tagged(key, tag), Throttle::ENDED)));
+        }
+        let save = |rows: &mut dyn Rows| rows.save_throttles(changed.clone(), load.now_us);
         queues.into_iter().try_for_each(|queue| self.in_queue(queue, save))
     }
 
     /// See [`Amendment::ForgetPartition`](crate::interface::Amendment::ForgetPartition). Expired throttles go too.
     pub(super) fn forget_partition(&mut self, id: &JobId) -> Result<Operated> {
         let (row, job, _) = self.erasable(id)?;
-        if let Some(load) = self.limit_load()?
-            && let Some(key) = load.policy.limit_key(&self.rows.identity(row)?)
-        {
+        let (Some(load), identity) = (self.limit_load()?, self.rows.identity(row)?) else {
+            return Ok(Operated { state: job.state, changed: false, cancel_requested: false });
+        };
+        let of_steps = load.policy.limits.iter().filter(|limit| limit.is_steps_only() && limit.by.is_some());
+        for key in of_steps.map(|limit| limit.key_for(&identity)).chain(load.policy.limit_key(&identity)) {
             for (queue, stored) in load.stored.iter().filter(|(queue, _)| load.counts(&key, queue)) {
                 let own = stored.keys().filter(|stored| untagged(stored).0 == key);
                 let ended: BTreeMap<_, _> = own.map(|stored| (stored.clone(), Throttle::ENDED)).collect();

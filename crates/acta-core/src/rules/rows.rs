@@ -86,6 +86,12 @@ pub trait Rows {
         let attributes = Attributes { stream: Some(Box::new(root.clone())), ..Attributes::clone(&identity.attributes) };
         self.save_identity(row, &Identity { attributes: attributes.into(), ..identity })
     }
+    /// Sets the [`Identity::forks`] of the job in `row`.
+    fn save_forks(&mut self, row: u64, forks: &[JobId]) -> Result<()> {
+        let identity = self.identity(row)?;
+        let attributes = Attributes { forks: Some(forks.into()), ..Attributes::clone(&identity.attributes) };
+        self.save_identity(row, &Identity { attributes: attributes.into(), ..identity })
+    }
     /// Changes the key and the deduplication key of the job in `row`.
     fn save_keys(&mut self, row: u64, key: &Label, dedup_key: Option<&Label>) -> Result<()>;
     /// Deletes the job in `row` and all its data except its deduplication key.

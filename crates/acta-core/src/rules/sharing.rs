@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::load::Load;
 use super::{Rows, Rules};
+use crate::model::line::LINE;
 use crate::model::sharing::Regrouping;
 use crate::model::{HOLD, MAX_WORKERS, NEED, REST, TURN, Throttle, tagged, untagged};
 use crate::value::{Label, Name, Namespace, Result};
@@ -195,7 +196,7 @@ impl<R: Rows> Rules<'_, R> {
                     throttles.retain(|stored, _| untagged(stored).0.starts_with(&prefix));
                     for (stored, throttle) in &mut throttles {
                         let (tag, throttle) = (untagged(stored).1, std::mem::replace(throttle, Throttle::ENDED));
-                        if tag != TURN && tag != REST && !tag.starts_with(NEED) {
+                        if tag != TURN && tag != REST && !tag.starts_with(NEED) && !tag.starts_with(LINE) {
                             let sum = gathered.entry(stored.clone()).or_insert(Throttle::ENDED);
                             *sum = combined(tag, *sum, throttle);
                         }

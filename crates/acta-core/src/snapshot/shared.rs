@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 
@@ -74,11 +75,12 @@ async fn deliver<S: Shared>(
     namespace: Namespace,
     jobs: Vec<(Label, JobSpec)>,
     only_if: Option<Box<Swap>>,
+    inheritance: Option<Arc<Inheritance>>,
 ) -> Result<Vec<Delivered>> {
     let has_links = jobs.iter().any(|(_, job)| !job.attributes.after.is_empty());
     change(shared, move |store| {
         require_swap(store, only_if)?;
-        store.on_linked(&namespace, (true, has_links), |rules| rules.add_once(&jobs))
+        store.add_with(&namespace, has_links, inheritance.as_deref(), |rules| rules.add_once(&jobs))
     })
     .await
 }
@@ -143,7 +145,7 @@ impl<S: Shared> Store for S {
     }
 
     async fn add_once(&self, namespace: Namespace, jobs: Vec<(Label, JobSpec)>) -> Result<Vec<Delivered>> {
-        deliver(self, namespace, jobs, None).await
+        deliver(self, namespace, jobs, None, None).await
     }
 
     async fn close_deliveries(&self, namespace: Namespace, keys: Vec<Label>) -> Result<Vec<Delivered>> {
@@ -186,6 +188,13 @@ impl<S: Shared> Store for S {
 
     async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
         change(self, move |store| store.on(&namespace, |rules| rules.hold_limit(&key, until))).await
+    }
+
+    async fn take_units(&self, request: UnitRequest) -> Result<StepTurn> {
+        let take = move |store: &mut SnapshotStore<S::Keeper>| {
+            store.on_linked(&request.namespace, (false, false), |rules| rules.take_units(&request))
+        };
+        self.run(Access::Change, take).await
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {
@@ -315,8 +324,8 @@ impl<S: Shared> Store for S {
     }
 
     async fn add_request(&self, batch: JobBatch, key: RequestKey) -> Result<Vec<Delivered>> {
-        let JobBatch { namespace, jobs, only_if, .. } = batch;
-        let add = |jobs| deliver(self, namespace.clone(), jobs, only_if);
+        let JobBatch { namespace, jobs, only_if, inheritance, .. } = batch;
+        let add = |jobs| deliver(self, namespace.clone(), jobs, only_if, inheritance);
         request::record_then_add(self, (&namespace, jobs), key, add).await
     }
 

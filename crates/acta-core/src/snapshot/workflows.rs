@@ -2,8 +2,10 @@
 
 use std::collections::HashMap;
 
-use super::{SnapshotBackend, SnapshotStore};
-use crate::interface::{Contents, Enqueued, Found, JobBatch, LinkPage, LinkQuery, Record, Relation, Spawn, Spawned};
+use super::{SnapshotBackend, SnapshotStore, StreamWrite};
+use crate::interface::{
+    AddAnswer, Contents, Enqueued, Found, Inheritance, JobBatch, LinkPage, LinkQuery, Record, Relation, Spawn, Spawned,
+};
 use crate::memory::{Edges, MemoryQueue};
 use crate::model::{ChildCounts, LinkStatus, SPAWN_PREFIX};
 use crate::rules::Rules;
@@ -53,7 +55,29 @@ impl<K: SnapshotBackend> SnapshotStore<K> {
 
     pub(super) fn add(&mut self, batch: &JobBatch) -> Result<Vec<Enqueued>> {
         let has_links = batch.jobs.iter().any(|job| !job.attributes.after.is_empty());
-        self.on_linked(&batch.namespace, (true, has_links), |rules| rules.add(&batch.jobs))
+        self.add_with(&batch.namespace, has_links, batch.inheritance.as_deref(), |rules| rules.add(&batch.jobs))
+    }
+
+    /// Runs an add. A fork's stream is saved first, so that a crash leaves no fork without its events.
+    pub(super) fn add_with<T: AddAnswer>(
+        &mut self,
+        namespace: &Namespace,
+        has_links: bool,
+        inheritance: Option<&Inheritance>,
+        add: impl FnOnce(&mut Rules<'_, MemoryQueue>) -> Result<Vec<T>>,
+    ) -> Result<Vec<T>> {
+        let Some(inheritance) = inheritance else { return self.on_linked(namespace, (true, has_links), add) };
+        let mut loaded = self.load(namespace)?;
+        self.introduce(&mut loaded, true)?;
+        let before = loaded.common().clone();
+        before.openness.check(self.keeper.place())?;
+        let mut rules = Rules::new(&mut loaded, self.clock.now(), self.random.as_mut());
+        let answers = add(&mut rules)?;
+        let inherited = answers.first().and_then(T::created).map(|id| rules.inherit(id, inheritance)).transpose()?;
+        if let Some((stream, chunks)) = inherited.filter(|(_, chunks)| !chunks.is_empty()) {
+            self.keeper.extend_stream(&stream.root, StreamWrite(chunks))?;
+        }
+        self.save(loaded, &before, false).map(|()| answers)
     }
 
     /// Like `on` or, with `creates`, `on_new`, for an operation that may follow links.

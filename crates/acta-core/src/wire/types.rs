@@ -8,7 +8,7 @@ use crate::interface::{
     Action, Amendment, Beat, ClaimOutcome, Claimant, EmptyClaim, EmptyReason, Failure, FailurePage, Found, Heartbeats,
     Interruption, JobBatch, JobFilter, JobQuery, JobUpdate, Kept, LaneFilter, Life, LifeParts, Link, LinkPage,
     LinkQuery, OpenFailure, Operated, Outcome, Overview, Page, QueueFilter, Relation, Report, Restart, SettleAnswer,
-    Settlement, Spawn, Spawned, StreamBatch, Take, Wave,
+    Settlement, Spawn, Spawned, StepTurn, StreamBatch, Take, UnitRequest, Wave,
 };
 use crate::model::{
     Activity, Attributes, Backoff, Blocker, Cause, CauseCode, ChildCounts, Dedup, Definition, Detail, Diagnosis, Entry,
@@ -24,7 +24,7 @@ use crate::value::{
 wire_by_serde! {
     Attachment, AttachmentId, Backoff, ChildCounts, Definition, Entry, FailureKind, FileName, Flow, Gate, HolderId,
     JobId, Label, Life, LifeParts, LinkStatus, Name, Namespace, QueueConfig, QueueSettings, Quota, Registered, Span, Spawned, State,
-    Kept, StreamBatch, Suspension, Traceparent, WorkerInfo,
+    Kept, StepTurn, StreamBatch, Suspension, Traceparent, WorkerInfo,
 }
 
 wire_structs! {
@@ -40,7 +40,7 @@ wire_structs! {
     Exception { kind, message, code, details, step }
     Found { namespace, job }
 
-    JobBatch { namespace, jobs; is_shared, only_if, carried }
+    JobBatch { namespace, jobs; is_shared, only_if, carried, inheritance }
     JobSpec {
         name, payload, lane, priority, run_at, expires_at, lease, key, dedup, max_attempts, retryable, backoff,
         traceparent, attributes,
@@ -55,6 +55,7 @@ wire_structs! {
     Beat { lease_expires_at, cancel_requested }
     Report { namespace, id, claimant, news }
 
+    UnitRequest { namespace, id, claimant, step, limit, cost }
     Spawn { namespace, id, claimant, step, children, detached }
     LinkQuery { id, relation, status, after, first, limit, without_payloads }
     LinkPage { links, next, bytes }
@@ -244,6 +245,8 @@ impl Wire for Attributes {
             handled: None,
             withdrawn: false,
             stream: None,
+            fork_of: None,
+            forks: None,
             interruptions: None,
             failure: None,
             import: None,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use acta::internal::grants::{Right, Scope};
-use acta::ops::{Diagnosis, HistoryEntry, JobView, ScanProgress};
+use acta::ops::{Diagnosis, HistoryEntry, JobView, JournalEntry, ScanProgress};
 use acta_core::interface::{LifeParts, Signal, TimedStep};
 use acta_core::model::StepTimes;
 use acta_core::rules::journal::Replay;
@@ -51,7 +51,10 @@ pub(super) fn routes() -> Vec<Route> {
         .lists::<HistoryEntry>(),
         route("GET /jobs/{id}/explanation explainJob", Access::ReadOwn, explain, "Explain why a job is not running")
             .returns::<Diagnosis>(),
-        route("GET /jobs/{id}/steps listSteps", Access::ReadOwn, steps, "List a job's saved steps").returns::<Steps>(),
+        route("GET /jobs/{id}/journal listJournal", Access::ReadOwn, journal, "List a job's steps and waits, in order")
+            .lists::<JournalEntry>(),
+        route("GET /jobs/{id}/steps listSteps", Access::ReadOwn, steps, "Get what a worker needs to replay a job")
+            .returns::<Steps>(),
         route(
             "GET /jobs/{id}/signals listUnreadSignals",
             Access::Follow,
@@ -209,6 +212,10 @@ async fn show(
 
 async fn history(State(app): AppState, Job(found): Job) -> Reply<List<HistoryEntry>> {
     Ok(list(app.ledger.jobs().history_entries(found.id()).await?))
+}
+
+async fn journal(State(app): AppState, Job(found): Job) -> Reply<List<JournalEntry>> {
+    Ok(list(app.ledger.jobs().journal(found.id()).await?))
 }
 
 async fn signals(State(app): AppState, Job(found): Job) -> Reply<List<Signal>> {

@@ -41,6 +41,12 @@ fn complete_item(schemas: &mut Value) {
     item["holdsLane"] = json!({ "type": "boolean", "description": "The job has failed and holds up its lane." });
     item["parent"] = json!({ "$ref": format!("{SCHEMAS}JobId"), "description": "The job that spawned it." });
     item["detached"] = json!({ "type": "boolean", "description": "Its parent does not await it." });
+    item["forkOf"] = json!(acta::ops::ForkOrigin::schema());
+    item["forks"] = json!({
+        "type": "array",
+        "items": { "$ref": format!("{SCHEMAS}JobId") },
+        "description": "Its latest 100 forks, oldest first.",
+    });
     item["interruptions"] = json!({
         "type": "object",
         "additionalProperties": { "type": "integer" },

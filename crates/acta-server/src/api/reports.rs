@@ -187,7 +187,7 @@ struct HoldRequest {
     /// At most 31 days from now. Give either this or a duration.
     until: Option<Timestamp>,
     duration: Option<Span>,
-    /// The job's most specific limit by default.
+    /// By default the job's most specific limit, or else the queue's only limit for steps.
     limit: Option<Name>,
 }
 

@@ -1,7 +1,9 @@
-//! Spawning children, reading related jobs, and retrying a workflow.
+//! Spawning children, reading related jobs, retrying a workflow, and forking a job.
 
 use acta::internal::grants::{Right, Scope};
-use acta::ops::{ChildCounts, Graph, JobResult, JobView, LinkQuery, LinkStatus, Relation, Spawn, Spawned};
+use acta::ops::{
+    ChildCounts, Fork, Forked, Graph, JobResult, JobView, LinkQuery, LinkStatus, Relation, Spawn, Spawned,
+};
 use acta_core::interface::JobBatch;
 use acta_core::model::MAX_SPAWNED;
 use acta_core::{Label, Namespace};
@@ -17,7 +19,7 @@ use super::route::{Route, route};
 use super::{OPERATOR, WithReason};
 use crate::app::{App, AppState};
 use crate::auth::{Access, Caller, claimant};
-use crate::extract::{Body, Job, Params, Trace};
+use crate::extract::{Body, IdempotencyKey, Job, Params, Trace};
 use crate::problem::{Problem, Reply};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -61,6 +63,10 @@ pub(super) fn routes() -> Vec<Route> {
         )
         .body::<WithReason>()
         .returns::<Retried>(),
+        route("POST /jobs/{id}/fork forkJob", OPERATOR, fork, "Add a job that runs this one again from a step")
+            .header("Idempotency-Key", "A repeat with the same key adds nothing, and gives the first fork.")
+            .body::<ForkRequest>()
+            .returns::<Forked>(),
     ]
 }
 
@@ -176,4 +182,32 @@ async fn retry(State(app): AppState, caller: Caller, Job(found): Job, Body(body)
     let done = tokio::spawn(retrying).await.map_err(Problem::internal)??;
     let refusals = done.refusals.into_iter().map(|(id, error)| ItemResult::of(&id, Err(error))).collect();
     Ok(Json(Retried { changed: done.changed, refused: done.refused, refusals }))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct ForkRequest {
+    /// The name of an entry of the job's journal. The fork inherits what was saved before it.
+    from_step: Label,
+    /// The original's by default.
+    #[serde(default, deserialize_with = "crate::extract::present")]
+    payload: Option<acta_core::Json>,
+    /// Only say what would run again.
+    #[serde(default)]
+    dry_run: bool,
+    /// Recorded in the audit log.
+    #[schema(max_length = 4_096)]
+    reason: Option<String>,
+}
+
+async fn fork(
+    State(app): AppState,
+    caller: Caller,
+    Job(found): Job,
+    IdempotencyKey(key): IdempotencyKey,
+    Body(body): Body<ForkRequest>,
+) -> Reply<Forked> {
+    let fork = Fork::from_step(body.from_step.as_str()).payload(body.payload);
+    let fork = key.iter().map(Label::as_str).fold(if body.dry_run { fork.dry_run() } else { fork }, Fork::idempotent);
+    Ok(Json(caller.ops(&app, body.reason.as_deref())?.fork(found.id().clone(), fork).await?))
 }

@@ -7,10 +7,9 @@ use acta::internal::phases::phases;
 use acta::internal::timeline::Timeline;
 use acta::ops::{Amendment, Attachment, Cause, CauseCode, JobAction, JobView, Restart, SummaryOptions};
 use acta_core::interface::{Action, Found, LifeParts, Signal};
-use acta_core::model::steps::{CallId, StepName};
 use acta_core::model::{DEPENDENCY_FAILED, PARENT_CANCELLED, waits};
 use acta_core::rules::journal;
-use acta_core::rules::journal::{Cut, has_history};
+use acta_core::rules::journal::{Cut, EntryKind, JournalEntry, has_history};
 use acta_core::{Job, JobId, Json, Label, Namespace, Result, State as LifecycleState, Timestamp};
 use acta_import::file::{RowEditor, ShownCell};
 use acta_import::{Import, Imports};
@@ -54,6 +53,7 @@ struct JobPage {
     timeline: Timeline,
     axis: Option<Axis>,
     steps: Vec<(String, Json)>,
+    journal: Vec<JournalEntry>,
     /// The signals that the job has finished without.
     unread: Vec<Signal>,
     attachments: Vec<Attachment>,
@@ -117,19 +117,8 @@ impl JobPage {
         table.is_some_and(|table| table.key_columns.iter().any(|key| key == column))
     }
 
-    /// The steps of the handler, with their failures and its named sleeps. Spawns are shown as children.
-    fn own_steps(&self) -> Vec<(String, &Json)> {
-        let shown = |name: &str| match StepName::parse(name) {
-            StepName::Sleep(id) => id.split_once(':').map(|(_, name)| format!("sleep: {name}")),
-            StepName::Spawn(_) | StepName::UnnamedChildren(_) => None,
-            StepName::Handler(id) | StepName::Awaited(id) => Some(CallId::parse(id).title()),
-            StepName::Failed(id) => Some(format!("{} (failed)", CallId::parse(id).title())),
-            other => match other.try_of() {
-                Some((call, tries)) => Some(format!("{} (try {tries} failed)", call.title())),
-                None => (!other.is_note()).then(|| name.to_owned()),
-            },
-        };
-        self.steps.iter().filter_map(|(name, value)| Some((shown(name)?, value))).collect()
+    fn offers_fork(&self, entry: &JournalEntry) -> bool {
+        self.page.may_operate() && self.page.may_add() && entry.kind != EntryKind::Patch
     }
 
     /// Whether a correction has to say which saved steps to keep.
@@ -231,6 +220,7 @@ pub(super) async fn show(
     let life = app.ledger.jobs().life(id, LifeParts::All).await?;
     let (phases, timeline) = (phases(&job, &life, app.now()), Timeline::new(&job, &life, MAX_HISTORY, false));
     let unread = app.ledger.jobs().signals_left(&job, life.history.iter().map(|(entry, _)| entry)).await?;
+    let journal = journal::entries(&job, &life.steps);
     let steps = life.steps.into_iter().map(|step| (step.name, step.value)).collect();
     let attachments = app.ledger.jobs().attachments(id).await?;
     let path = format!("/jobs/{}", encode(id.as_str()));
@@ -260,6 +250,7 @@ pub(super) async fn show(
         timeline,
         axis,
         steps,
+        journal,
         unread,
         attachments,
         workflow,

@@ -1,9 +1,11 @@
 //! Enqueueing.
 
 use std::borrow::Borrow;
+use std::sync::Arc;
 
-use acta_core::interface::{Delivered, Enqueued, JobBatch, RequestKey, Swap};
+use acta_core::interface::{AddAnswer, Delivered, Enqueued, Inheritance, JobBatch, RequestKey, Swap};
 use acta_core::model::JobSpec;
+use acta_core::model::stream::MAX_COUNT;
 use acta_core::rules::enqueue::shrinking;
 use acta_core::{Error, JobId, Label, Name, Namespace, Result, Span, Traceparent};
 use tokio_postgres::Row;
@@ -15,7 +17,8 @@ use super::connection::Param;
 use super::connection::capacity::Call;
 use super::rows::cells::millis;
 use super::session::{Session, count_of, params, statement, written};
-use super::{codec, records};
+use super::transaction::{existing, with_rules};
+use super::{codec, records, streams};
 
 /// The first arguments of `acta._add` and `acta._add_keyed`.
 pub(super) struct NewJobs {
@@ -143,15 +146,14 @@ impl Add {
 
 impl PostgresStore {
     pub(super) async fn enqueue_jobs(&self, batch: JobBatch) -> Result<Vec<Enqueued>> {
-        self.add_with(batch, None, enqueued, |added| added.created).await
+        self.add_with(batch, None, enqueued).await
     }
 
     pub(super) async fn enqueue_request(&self, batch: JobBatch, key: &RequestKey) -> Result<Vec<Delivered>> {
         if let Some(answer) = self.add_with_others(&batch, key).await? {
             return Ok(vec![answer]);
         }
-        let is_created = |answer: &Delivered| matches!(answer, Delivered::Now { created: true, .. });
-        self.add_with(batch, Some(key), delivered, is_created).await
+        self.add_with(batch, Some(key), delivered).await
     }
 
     /// Waits until no other try of this request is in progress, and returns whether one was accepted.
@@ -163,28 +165,28 @@ impl PostgresStore {
     }
 
     /// Adds a batch, given the key of its request.
-    async fn add_with<T>(
+    async fn add_with<T: AddAnswer + 'static>(
         &self,
-        JobBatch { namespace, jobs, is_shared, only_if, carried, .. }: JobBatch,
+        JobBatch { namespace, jobs, is_shared, only_if, carried, inheritance, .. }: JobBatch,
         request: Option<&RequestKey>,
         decode: fn(&[Row]) -> Result<Vec<T>>,
-        is_created: fn(&T) -> bool,
     ) -> Result<Vec<T>> {
         let mut randoms = self.randoms().await;
         let (count, stems) = (jobs.len(), self.stems(&mut randoms, &namespace, jobs.len()));
         // To save memory, a large batch is freed as it is encoded, and its encoding is freed before reading answers.
         let jobs = NewJobs::new(&namespace, shrinking(jobs), stems, self.given_now())?;
         let add = Add(jobs, request.map(|key| Keyed::of(key, count)));
-        let rows = match (only_if, carried) {
-            (Some(swap), _) => Box::pin(self.add_and_swap(&namespace, add, *swap)).await?,
-            (None, Some(carried)) => match self.add_and_claim(add, carried).await? {
+        let rows = match (only_if, inheritance, carried) {
+            (Some(swap), ..) => Box::pin(self.add_and_swap(&namespace, add, *swap)).await?,
+            (None, Some(inheritance), _) => Box::pin(self.add_fork(&namespace, add, inheritance, decode)).await?,
+            (None, None, Some(carried)) => match self.add_and_claim(add, carried).await? {
                 Ok(rows) => rows,
                 Err(add) => Box::pin(self.add_alone(&namespace, add, request, is_shared)).await?,
             },
-            (None, None) => self.add_alone(&namespace, add, request, is_shared).await?,
+            (None, None, None) => self.add_alone(&namespace, add, request, is_shared).await?,
         };
         let answers = decode(&rows)?;
-        randoms.take(answers.iter().filter(|answer| is_created(answer)).count());
+        randoms.take(answers.iter().filter_map(T::created).count());
         Ok(answers)
     }
 
@@ -212,11 +214,44 @@ impl PostgresStore {
 
     /// The swap comes last, because a large add would hold the record's lock for longer than another call waits.
     async fn add_and_swap(&self, queue: &Namespace, add: Add, swap: Swap) -> Result<Vec<Row>> {
-        let (family, now) = (queue.family(), self.given_now());
+        let now = self.given_now();
+        let swap = move |session: &Session, _: &[Row]| {
+            Swap::require(records::swap(session, std::slice::from_ref(&swap), now)? == [true])
+        };
+        self.add_and(queue, add, swap).await
+    }
+
+    async fn add_fork<T: AddAnswer + 'static>(
+        &self,
+        queue: &Namespace,
+        add: Add,
+        inheritance: Arc<Inheritance>,
+        decode: fn(&[Row]) -> Result<Vec<T>>,
+    ) -> Result<Vec<Row>> {
+        let (namespace, clock) = (queue.clone(), self.clock.clone());
+        let inherit = move |session: &Session, rows: &[Row]| {
+            let Some(id) = decode(rows)?.first().and_then(T::created).cloned() else { return Ok(()) };
+            session.defer(statement!("lock_original"), params![inheritance.original.0.cast_signed() => INT8])?;
+            let inherited =
+                with_rules(session, clock.as_deref(), &namespace, |rules| rules.inherit(&id, &inheritance))?;
+            let (stream, chunks) = existing(&namespace, inherited)?;
+            chunks.chunks(MAX_COUNT).try_for_each(|chunks| streams::import(session, &stream, chunks))
+        };
+        self.add_and(queue, add, inherit).await
+    }
+
+    /// Runs `then` with the answers of an add, in the same transaction.
+    async fn add_and(
+        &self,
+        queue: &Namespace,
+        add: Add,
+        then: impl Fn(&Session, &[Row]) -> Result<()> + Send + Sync + 'static,
+    ) -> Result<Vec<Row>> {
+        let family = queue.family();
         let write = move |session: &Session| {
             let (sql, params) = add.statement();
             let rows = session.all_in(Some(family), sql, &params)?;
-            Swap::require(records::swap(session, std::slice::from_ref(&swap), now)? == [true]).map(|()| rows)
+            then(session, &rows).map(|()| rows)
         };
         let rows = self.write(write).await?;
         self.wake(queue).await;

@@ -1,10 +1,10 @@
-//! The limit state that explanations, holds and the demand need. Claims use the SQL functions.
+//! The limit state that explanations, holds, steps and the demand need. Claims use the SQL functions.
 
 use std::collections::BTreeMap;
 
 use acta_core::model::Throttle;
 use acta_core::rules::demand::MAX_DEMAND;
-use acta_core::{Clock, JobId, JobState, ManualClock, Name, Namespace, QueueConfig, Result, Timestamp};
+use acta_core::{Clock, JobId, JobState, ManualClock, Name, Namespace, QueueConfig, Result, Rules, Timestamp};
 use tokio_postgres::Row;
 
 use super::codec::{self, get};
@@ -93,15 +93,15 @@ pub(super) fn lock(session: &Session, ns: i32, queue: &Namespace) -> Result<()> 
     session.all(statement!("lock_shared_limits"), params![queue.to_string() => TEXT]).map(drop)
 }
 
-pub(super) fn hold(
+/// Runs an operation that changes the use of the queue's limits.
+pub(super) fn change<T>(
     session: &Session,
     clock: Option<&dyn Clock>,
     queue: &Namespace,
-    key: &str,
-    until: Option<Timestamp>,
-) -> Result<()> {
+    operation: impl FnOnce(&mut Rules<'_, PgRows<'_>>) -> Result<T>,
+) -> Result<T> {
     session.defer(statement!("begin"), &[])?;
     let (ns, _) = existing(queue, session.namespace(queue)?)?;
     lock(session, ns, queue)?;
-    existing(queue, with_rules(session, clock, queue, |rules| rules.hold_limit(key, until))?)
+    existing(queue, with_rules(session, clock, queue, operation)?)
 }

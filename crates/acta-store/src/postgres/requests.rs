@@ -40,7 +40,10 @@ fn may_share(job: &JobSpec) -> bool {
 impl PostgresStore {
     /// Adds a request's only job with those of other callers. `None` means that it must go alone.
     pub(super) async fn add_with_others(&self, batch: &JobBatch, key: &RequestKey) -> Result<Option<Delivered>> {
-        let JobBatch { namespace: queue, jobs, is_shared: false, only_if: None, carried: None, .. } = batch else {
+        let JobBatch {
+            namespace: queue, jobs, is_shared: false, only_if: None, carried: None, inheritance: None, ..
+        } = batch
+        else {
             return Ok(None);
         };
         let ([job], Some(_)) = (&jobs[..], key.timed_keys().next()) else { return Ok(None) };

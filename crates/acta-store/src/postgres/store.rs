@@ -8,7 +8,7 @@ use acta_core::interface::{
     Enqueued, FailurePage, FileWrite, Finding, Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, JobUpdate,
     LaneFilter, Life, LifeParts, Link, LinkPage, LinkQuery, Mark, Operated, Outlook, Overview, Page, QueueFilter,
     Record, RecordQuery, Report, Reported, RequestKey, SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery,
-    StreamOf, Swap, TransactionStatus, Wave,
+    StepTurn, StreamOf, Swap, TransactionStatus, UnitRequest, Wave,
 };
 use acta_core::model::stream::{self, StoredChunk};
 use acta_core::model::{ChildCounts, Diagnosis, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Trend};
@@ -163,7 +163,18 @@ impl Store for PostgresStore {
 
     async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
         let clock = self.clock.clone();
-        self.write(move |session| limits::hold(session, clock.as_deref(), &namespace, &key, until)).await
+        self.write(move |session| {
+            limits::change(session, clock.as_deref(), &namespace, |rules| rules.hold_limit(&key, until))
+        })
+        .await
+    }
+
+    async fn take_units(&self, request: UnitRequest) -> Result<StepTurn> {
+        let clock = self.clock.clone();
+        let take = move |session: &super::session::Session| {
+            limits::change(session, clock.as_deref(), &request.namespace, |rules| rules.take_units(&request))
+        };
+        self.db.write_as(connection::capacity::Call::Result, take).await
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {

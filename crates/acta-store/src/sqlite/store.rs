@@ -8,8 +8,8 @@ use acta_core::interface::{
     Amendments, Append, Beat, ChunkQuery, Claim, ClaimOptions, Claimant, Common, Contact, Delivered, Enqueued,
     FailurePage, FileWrite, Finding, Found, FoundStep, Heartbeats, Hold, JobBatch, JobQuery, LaneFilter, Life,
     LifeParts, Link, LinkPage, LinkQuery, Mark, Operated, Outlook, Overview, Page, QueueFilter, Record, RecordQuery,
-    Report, Reported, RequestKey, SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, StreamOf, TransactionStatus,
-    Wave, derived,
+    Report, Reported, RequestKey, SettleAnswer, Sieve, Sifted, Spawn, Spawned, StepQuery, StepTurn, StreamOf,
+    TransactionStatus, UnitRequest, Wave, derived,
 };
 use acta_core::model::stream::StoredChunk;
 use acta_core::model::{ChildCounts, Diagnosis, JobSpec, KeyRecord, LaneView, LimitUsage, Period, Trend};
@@ -164,6 +164,10 @@ impl Store for SqliteStore {
 
     async fn hold_limit(&self, namespace: Namespace, key: String, until: Option<Timestamp>) -> Result<()> {
         self.change(namespace, move |rules| rules.hold_limit(&key, until)).await
+    }
+
+    async fn take_units(&self, request: UnitRequest) -> Result<StepTurn> {
+        self.finish(request.namespace.clone(), move |rules| rules.take_units(&request)).await
     }
 
     async fn delete_queue(&self, namespace: Namespace, force: bool) -> Result<()> {

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use acta_core::interface::JobBatch;
+use acta_core::interface::{AddAnswer, JobBatch};
 use acta_core::model::JobSpec;
 use acta_core::{Error, Namespace, Result, Rules};
 
 use super::rows::SqlRows;
 use super::session::Session;
-use super::{SqliteStore, claim, records};
+use super::{SqliteStore, claim, records, streams};
 
 impl SqliteStore {
     /// Runs a write, unless the ledger is read-only or no longer admits this release.
@@ -20,16 +20,21 @@ impl SqliteStore {
     }
 
     /// A write that adds a batch to its queue, which it creates if needed.
-    pub(super) async fn add_batch<T: Send + 'static>(
+    pub(super) async fn add_batch<T: AddAnswer + Send + 'static>(
         &self,
-        JobBatch { namespace, jobs, only_if, carried, .. }: JobBatch,
-        add: impl FnOnce(&mut Session<'_>, &Namespace, Vec<JobSpec>) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
+        JobBatch { namespace, jobs, only_if, carried, inheritance, .. }: JobBatch,
+        add: impl FnOnce(&mut Session<'_>, &Namespace, Vec<JobSpec>) -> Result<Vec<T>> + Send + 'static,
+    ) -> Result<Vec<T>> {
         let now = self.environment.clock.now();
         let add = checked(move |session| {
             only_if.map_or(Ok(()), |swap| records::require_swap(session.db, &swap, now))?;
             session.ensure_namespace(&namespace)?;
-            add(session, &namespace, jobs)
+            let answers = add(session, &namespace, jobs)?;
+            if let Some((inheritance, id)) = inheritance.zip(answers.first().and_then(T::created)) {
+                let (stream, chunks) = existing(session, &namespace, |rules| rules.inherit(id, &inheritance))?;
+                streams::insert(session.db, &stream, &chunks)?;
+            }
+            Ok(answers)
         });
         let Some(carried) = carried else { return self.writer.run(add).await };
         let asked = Arc::clone(&carried);

@@ -6,8 +6,8 @@ use acta_core::interface::{Failure, Outcome};
 use acta_core::model::steps::{CallId, StepName};
 use acta_core::model::{FailureKind, Period};
 use acta_core::rules::journal::{LateStart, SavedCall, SavedFailure};
-use acta_core::rules::waits::{FailedTry, SavedSteps, WaitQuestion, resolve};
-use acta_core::{Backoff, Json, Span};
+use acta_core::rules::waits::{FailedTry, SavedSteps, WaitAnswer, WaitQuestion, resolve};
+use acta_core::{Backoff, Json, Name, Span};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -21,11 +21,15 @@ use super::values::{decode, refused};
 use super::{Context, spans};
 use crate::JobError;
 
+/// The code of the failure of a step that cannot use its limit.
+pub(super) const STEP_LIMIT: &str = "step-limit";
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StepOptions {
     pub(super) max_attempts: Option<u32>,
     pub(super) backoff: Option<Backoff>,
     pub(super) timeout: Option<Duration>,
+    pub(super) cost: Option<u32>,
     pub(super) is_in_transaction: bool,
     /// The step's transaction has SQLite's write lock, so unsaved entries must go through that too.
     pub(super) locks_ledger: bool,
@@ -189,7 +193,7 @@ impl StepCall<'_> {
             }
             run.dropped_step = None;
             let (within, locks_ledger) = (self.name.place.0.clone(), self.options.locks_ledger);
-            let working = Working { within, start: self.name.start, since: Instant::now(), locks_ledger };
+            let working = Working { within, start: self.name.start, since: Instant::now(), locks_ledger, limit: None };
             run.working.insert(self.saved.id.clone(), working);
         }
         self.working_since = Some(Instant::now());
@@ -302,6 +306,30 @@ impl StepCall<'_> {
         }
         context.run().unsaved.extend(notes.into_iter().map(Unsaved::note));
         self.flush().await?;
+        self.await_try(answer).await.map(|()| true)
+    }
+
+    /// Returns once the limit lets the next try begin.
+    pub(super) async fn take_units(&mut self, limit: &str) -> Result<(), JobError> {
+        let context = self.name.context;
+        let taking = async {
+            let refuse = |why: String| context.halt(JobError::for_good(STEP_LIMIT, why));
+            let limit = Name::new("limit", limit).map_err(|error| refuse(error.to_string()))?;
+            let question =
+                WaitQuestion::Limit { step: self.id().into(), limit: limit.clone(), cost: self.options.cost };
+            let mut answer = context.ask_in_turn(&question).await.map_err(|error| context.halt(error.into()))?;
+            answer.refused.take().map_or(Ok(()), |why| Err(refuse(why)))?;
+            if let Some(working) = context.run().working.get_mut(self.id()) {
+                working.limit = Some(limit);
+            }
+            self.await_try(answer).await
+        };
+        taking.await.inspect_err(|_| self.working_since = None)
+    }
+
+    /// Pauses, or suspends the job, as an answer says.
+    async fn await_try(&self, answer: WaitAnswer) -> Result<(), JobError> {
+        let context = self.name.context;
         if let Some(pending) = answer.pending {
             return Err(if self.options.is_blocking {
                 context.leave_now(pending)
@@ -319,7 +347,7 @@ impl StepCall<'_> {
                 let _ = tokio::time::timeout(pause, context.cancelled()).await;
             }
         }
-        context.check_may_begin().map(|()| true)
+        context.check_may_begin()
     }
 
     /// Keeps the failure until the handler goes on.

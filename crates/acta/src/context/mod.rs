@@ -246,11 +246,13 @@ impl Context {
         self.inner.job.identity.attributes.failure.as_deref()
     }
 
-    /// Lets no job under this one's most specific limit or partition start for `duration`, on any worker. Return the
-    /// error from the handler: this job then waits just as long without using an attempt, even if it has no limit.
+    /// Lets no job under this one's most specific limit or partition start for `duration`, on any worker. Inside a
+    /// step that has a limit, it holds that one. Return the error from the handler: this job then waits just as long
+    /// without using an attempt, even if it has no limit.
     #[must_use = "return the error, or the job will not run again"]
     pub async fn hold_limit(&self, duration: Duration) -> JobError {
-        self.hold(None, duration).await
+        let of_step = progress::within().iter().rev().find_map(|step| self.run().working.get(step)?.limit.clone());
+        self.hold(of_step, duration).await
     }
 
     /// Like [`Context::hold_limit`], for the limit with this name.

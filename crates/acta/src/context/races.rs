@@ -22,6 +22,8 @@ pub(super) struct Working {
     pub(super) since: Instant,
     /// Whether its transaction has SQLite's write lock.
     pub(super) locks_ledger: bool,
+    /// The limit from which it has taken units.
+    pub(super) limit: Option<acta_core::Name>,
 }
 
 impl Context {

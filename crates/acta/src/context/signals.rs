@@ -58,7 +58,7 @@ impl Context {
 
     /// Asks one question at a time, so that two branches cannot take the same signal. A question keeps its turn to its
     /// end even if its caller is dropped, so the next one knows what it has bound.
-    async fn ask_in_turn(&self, question: &WaitQuestion) -> Result<WaitAnswer> {
+    pub(super) async fn ask_in_turn(&self, question: &WaitQuestion) -> Result<WaitAnswer> {
         let turn = Arc::new(Arc::clone(&self.inner.signal_turn).lock_owned().await);
         let ask = || {
             let (context, question, turn) = (self.clone(), question.clone(), Arc::clone(&turn));

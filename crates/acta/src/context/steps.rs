@@ -22,6 +22,7 @@ pub struct Step<'c> {
     pub(super) context: &'c Context,
     pub(super) name: &'c str,
     pub(super) options: StepOptions,
+    pub(super) limit: Option<&'c str>,
 }
 
 /// An async function of a connection. Unlike `AsyncFnOnce`, it names its future. Without that, the compiler cannot prove
@@ -65,9 +66,9 @@ impl Context {
         self.prepare_step(name).perform(once(work)).await
     }
 
-    /// Returns a builder for a step that has retries or a timeout of its own.
+    /// Returns a builder for a step that has retries, a timeout or a limit.
     pub fn prepare_step<'c>(&'c self, name: &'c str) -> Step<'c> {
-        Step { context: self, name, options: StepOptions::default() }
+        Step { context: self, name, options: StepOptions::default(), limit: None }
     }
 
     /// Tells new jobs from old ones after a change to the handler, and remembers the answer.
@@ -119,6 +120,18 @@ impl<'c> Step<'c> {
         self
     }
 
+    /// Takes a unit from the rate and the windows of the queue's limit with this name, before each try. A wait of more
+    /// than two seconds frees the worker, like a sleep. If there is no such limit, the job fails with the code `step-limit`.
+    pub fn limit(self, name: &'c str) -> Self {
+        Self { limit: Some(name), ..self }
+    }
+
+    /// How many units of its [limit](Step::limit) each try takes, in place of one.
+    pub fn cost(mut self, units: u32) -> Self {
+        self.options.cost = Some(units);
+        self
+    }
+
     /// Like [`Context::step`]. Each try calls a clone of `work`.
     pub async fn run<T, W>(self, work: W) -> Result<T, JobError>
     where
@@ -155,6 +168,9 @@ impl<'c> Step<'c> {
         }
         Box::pin(call.begin()).await?;
         let outcome = loop {
+            if let Some(limit) = self.limit {
+                Box::pin(call.take_units(limit)).await?;
+            }
             let error = match call.run(next_work().start(argument)).await {
                 Ok((result, ran)) => {
                     let value = encode(&call.title(), &result);
@@ -171,12 +187,15 @@ impl<'c> Step<'c> {
     }
 
     pub(super) async fn open(self, branch: Branch) -> Result<OpenName<'c>, JobError> {
-        let Self { context, name, options } = self;
+        let Self { context, name, options, limit } = self;
         check_name(name)?;
         if options.max_attempts == Some(0) || (options.max_attempts.is_none() && options.backoff.is_some()) {
             return Err(
                 Error::invalid("step", name, "needs a max_attempts of at least 1 in order to be retried").into()
             );
+        }
+        if options.cost.is_some() && limit.is_none() {
+            return Err(Error::invalid("step", name, "has a cost, but no limit to take it from").into());
         }
         context.open(CallId { is_spawn: false, name, number: 1 }, (!options.is_blocking).then_some(branch)).await
     }

@@ -11,7 +11,7 @@ use acta_store::{CANCELLED, CallerStep, StepAction, StepConnection, TransactionF
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::call::{OpenName, StepCall, StepOptions};
+use super::call::{OpenName, STEP_LIMIT, StepCall, StepOptions};
 use super::commits::refuse_uncommitted;
 use super::journal::Unsaved;
 use super::polls::Branch;
@@ -130,6 +130,15 @@ impl<'s> Step<'s> {
     ) -> Result<T, JobError> {
         let Self { context, options, .. } = self;
         let ledger = database_of(&context.queue().ledger)?;
+        let locks_ledger = !context.queue().store.is_parallel();
+        if locks_ledger && self.limit.is_some() {
+            let message = format!(
+                "the step {:?} cannot wait for a limit while its transaction locks the SQLite ledger; give the limit to a \
+                 plain step around the transaction",
+                self.name
+            );
+            return Err(context.halt(JobError::for_good(STEP_LIMIT, message)));
+        }
         let mut transaction = Transaction { context, ledger, connection };
         context.run().has_transactions = true;
         if options.is_blocking {
@@ -137,7 +146,6 @@ impl<'s> Step<'s> {
         }
         let name = self.open(branch).await?;
         transaction.take_back_lost_calls(&name).await?;
-        let locks_ledger = !context.queue().store.is_parallel();
         let mut call = name.call(StepOptions { is_in_transaction: true, locks_ledger, ..options });
         if let Some(saved) = call.replay().await? {
             transaction.mark_replay(&call).await?;
@@ -146,6 +154,9 @@ impl<'s> Step<'s> {
         let note = context.run().undone.contains(call.id()).then(|| StepName::Undone(call.id()).to_string());
         call.begin().await?;
         let outcome = loop {
+            if let Some(limit) = self.limit {
+                call.take_units(limit).await?;
+            }
             let error = match transaction.try_in_savepoint(&call, note.as_deref(), next_work()).await {
                 Ok(result) => {
                     call.end();

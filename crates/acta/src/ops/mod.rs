@@ -30,8 +30,9 @@ pub(crate) mod workflows;
 
 pub use acta_core::interface::{Action, Amendment, JobQuery, LinkQuery, Relation, Restart, Signal, Spawn, Spawned};
 pub use acta_core::model::{
-    Cause, CauseCode, ChildCounts, Diagnosis, JobSpec, LinkStatus, Measures, Suspension, Trend, TrendMinute,
+    Cause, CauseCode, ChildCounts, Diagnosis, ForkOrigin, JobSpec, LinkStatus, Measures, Suspension, Trend, TrendMinute,
 };
+pub use acta_core::rules::journal::{EntryKind, JournalEntry};
 pub use acta_core::{Attachment, AttachmentId, FileName, Handled};
 pub use alerts::{Alert, AlertKind, RecentAttempts};
 pub(crate) use audit::Author;
@@ -49,6 +50,7 @@ pub use jobs::attachments::{Download, Upload};
 pub use jobs::failures::{FailureExample, FailureGroup, FailureVariant, Failures};
 pub(crate) use jobs::following::Followers;
 pub use jobs::following::Following;
+pub use jobs::forking::{Fork, Forked};
 pub use jobs::restart_plans::RestartPlan;
 pub use jobs::search::ScanProgress;
 pub use jobs::view::{HistoryEntry, JobView};

@@ -34,6 +34,8 @@ pub(crate) enum JobsCommand {
     Show(JobArgs),
     /// List what has happened to a job, oldest first
     History(JobArgs),
+    /// List a job's steps and waits in order, with their values, failures and times
+    Steps(JobArgs),
     /// Print a job's stdout and stderr
     Logs(JobArgs),
     /// Print the events that a job has emitted; texts are joined, and other values get a line each
@@ -72,6 +74,12 @@ pub(crate) enum JobsCommand {
   orchestrator jobs restart --queue transactions/invoices --status failed --yes
   orchestrator jobs restart \"$ID\" --payload '{\"amount\": 120}' --reason 'wrong sign'")]
     Restart(RestartArgs),
+    /// Add a job that runs this one again from a step, and print its id
+    ///
+    /// It inherits the saved steps and the stream from before that step. The original may be in any state, and stays as it is.
+    #[command(after_help = "Example:
+  orchestrator jobs fork \"$ID\" --from-step llm-17 --dry-run")]
+    Fork(ForkArgs),
     /// Give a job that waits for a claim or a retry a new payload; its history keeps the old one
     Edit(EditArgs),
     /// End the delay, back-off or sleep of scheduled jobs
@@ -157,6 +165,31 @@ pub(crate) struct PatchArgs {
 pub(crate) struct RetryArgs {
     #[command(flatten)]
     pub(crate) job: JobArgs,
+
+    #[command(flatten)]
+    pub(crate) why: WhyArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ForkArgs {
+    #[command(flatten)]
+    pub(crate) job: JobArgs,
+
+    /// The first step or wait that runs again, as `jobs steps` names it
+    #[arg(long, value_name = "NAME")]
+    pub(crate) from_step: String,
+
+    /// A new payload; the inherited steps have used the old one
+    #[arg(long, value_name = "JSON")]
+    pub(crate) payload: Option<String>,
+
+    /// Make the command safe to repeat: one job is added for each key
+    #[arg(long, value_name = "KEY")]
+    pub(crate) idempotency_key: Option<String>,
+
+    /// Show what would run again, and add nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
 
     #[command(flatten)]
     pub(crate) why: WhyArgs,

@@ -18,6 +18,9 @@ pub(crate) enum LimitsCommand {
         /// Only for jobs with this name
         #[arg(long = "job-name", value_name = "NAME", value_parser = |text: &str| Name::new("job", text))]
         job: Option<Name>,
+        /// Count only the steps that name the limit, and not the starts of jobs
+        #[arg(long, conflicts_with_all = ["job", "concurrency"])]
+        steps_only: bool,
         /// JSON pointer into the payload, such as /tenant; each value is limited separately
         #[arg(long, value_name = "POINTER")]
         by: Option<String>,

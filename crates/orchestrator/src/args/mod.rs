@@ -21,7 +21,7 @@ pub(crate) use buildout::{
 };
 pub(crate) use files::{ExportArgs, ImportArgs, ImportsCommand};
 pub(crate) use jobs::{
-    ActArgs, AttachmentsArgs, ChildrenArgs, EditArgs, EraseArgs, FilterArgs, JobArgs, JobsCommand, ListArgs, PatchArgs,
+    ActArgs, AttachmentsArgs, ChildrenArgs, EditArgs, EraseArgs, FilterArgs, ForkArgs, JobArgs, JobsCommand, ListArgs, PatchArgs,
     RestartArgs, RetryArgs, StepArgs, StreamArgs,
 };
 pub(crate) use limits::LimitsCommand;

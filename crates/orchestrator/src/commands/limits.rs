@@ -14,10 +14,11 @@ pub(crate) async fn limits(settings: &Settings, printer: &Printer, command: Limi
     let ledger = if creates { settings.open_or_make().await? } else { settings.open(printer).await? };
     let namespace = match command {
         LimitsCommand::List(queue) => queue.namespace()?,
-        LimitsCommand::Set { limit, job, by, concurrency, rate, burst, window, share_with } => {
+        LimitsCommand::Set { limit, job, steps_only, by, concurrency, rate, burst, window, share_with } => {
             let (queue, mut request) = (limit.queue.the_namespace()?, LimitRequest::default());
             (request.job, request.by, request.partition) = (job, by, limit.partition);
             (request.concurrency, request.rate, request.burst) = (concurrency, rate, burst);
+            request.steps_only = Some(steps_only);
             request.windows = Some(acta::Windows::new(&window)?);
             let others = share_with.iter().map(|other| Namespace::parse_as(other, queue.family()));
             request.shared_with = Some(others.collect::<Result<_, _>>()?);
@@ -66,6 +67,7 @@ fn row(LimitView { queue, limit, running, .. }: &LimitView) -> Vec<String> {
     let sharers: Vec<_> = limit.shared_with.iter().map(Namespace::path).collect();
     let shared = (!sharers.is_empty()).then(|| format!("shared with {}", sharers.join(", ")));
     let allows: Vec<_> = std::iter::once(limit.quota.to_string()).chain(own).chain(shared).collect();
-    let (job, by) = (limit.job.as_ref().map_or("-", Name::as_str), limit.by.as_deref().unwrap_or("-"));
+    let job = if limit.is_steps_only() { "(steps only)" } else { limit.job.as_ref().map_or("-", Name::as_str) };
+    let by = limit.by.as_deref().unwrap_or("-");
     vec![limit.name.to_string(), queue.path(), job.into(), by.into(), allows.join("; "), running.to_string()]
 }

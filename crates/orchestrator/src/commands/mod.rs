@@ -29,6 +29,7 @@ mod schedules;
 mod serve;
 mod sessions;
 mod show;
+mod steps;
 mod stream;
 mod tokens;
 mod transfer;
@@ -112,6 +113,8 @@ async fn jobs(settings: &Settings, printer: &mut Printer, command: JobsCommand) 
         JobsCommand::Add(args) => return buildout::add_for_worker(settings, printer, &args).await,
         JobsCommand::Import(args) => return buildout::add(settings, printer, &args).await,
         JobsCommand::History(args) => return show::history(settings, printer, &args).await,
+        JobsCommand::Steps(args) => return steps::list(settings, printer, &args).await,
+        JobsCommand::Fork(args) => return steps::fork(settings, printer, &args).await,
         JobsCommand::List(args) => return list::list(settings, printer, &args).await,
         JobsCommand::Failures(queue) => return attention::failures(settings, printer, &queue).await,
         JobsCommand::Export(args) => return export::export(settings, printer, &args).await,

@@ -1,5 +1,6 @@
 //! `jobs show` and `jobs history`.
 
+use acta::internal::phases::first_claim;
 use acta::internal::text::CountExt;
 use acta::internal::timeline::Timeline;
 use acta::ops::{HistoryEntry, JobView, Signal};
@@ -27,15 +28,13 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, job: &JobAr
     let (ledger, found) = super::find(settings, printer, job).await?;
     let found = ledger.jobs().get(found.id()).await?;
     let item = found.item();
-    let history = ledger.jobs().life(&item.id, LifeParts::History).await?.history;
+    let life = ledger.jobs().life(&item.id, LifeParts::Outline).await?;
+    let (began_at, history) = (first_claim(&found.job, &life), life.history);
     let unread_signals = ledger.jobs().signals_left(&found.job, history.iter().map(|(entry, _)| entry)).await?;
     if printer.is_json() {
         printer.json(&Shown { job: &found, unread_signals })?;
         return Ok(Exit::Done);
     }
-    // Each claim but the last has left a history entry. Release 0.5 did not record their starts.
-    let began_at = history.iter().find(|(entry, _)| entry.ended().is_some());
-    let began_at = began_at.map_or(item.claimed_at, |(_, times)| times.claimed_at.or(Some(item.created_at)));
     for (name, value) in lines(&found.namespace.path(), &item, counted_attempts(&found), began_at) {
         printer.line(&format!("{name:<12} {value}"))?;
     }
@@ -60,6 +59,12 @@ pub(crate) async fn show(settings: &Settings, printer: &mut Printer, job: &JobAr
     if let Some(parent) = found.job.identity.parent() {
         let kind = if found.job.identity.awaiting_parent().is_some() { "" } else { " (detached)" };
         printer.line(&format!("{:<12} {parent}{kind}", "parent"))?;
+    }
+    if let Some(origin) = found.job.identity.fork_of() {
+        printer.line(&format!("{:<12} {} from {}", "fork of", origin.id, origin.step))?;
+    }
+    for fork in found.job.identity.forks() {
+        printer.line(&format!("{:<12} {fork}", "fork"))?;
     }
     if let Some(at) = found.job.standing.timeout_at() {
         printer.line(&format!("{:<12} {at}", "times out"))?;
@@ -146,7 +151,7 @@ fn describe_exception(exception: &Exception) -> String {
 }
 
 /// JSON allows raw line breaks only between tokens, so spaces can replace them.
-fn single_line(json: &Json) -> String {
+pub(super) fn single_line(json: &Json) -> String {
     json.as_str().replace(['\n', '\r'], " ")
 }
 

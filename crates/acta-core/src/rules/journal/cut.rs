@@ -144,7 +144,7 @@ fn distinct_titles<'j>(steps: impl Iterator<Item = StepName<'j>>) -> Vec<String>
     titles.filter(|title| seen.insert(title.clone())).collect()
 }
 
-fn title_of(step: StepName<'_>) -> Option<String> {
+pub(super) fn title_of(step: StepName<'_>) -> Option<String> {
     let Some(call) = step.outcome_of().or(step.try_of().map(|(call, _)| call)) else { return wait_title(step) };
     let part = call.name.strip_prefix(PART_PREFIX).and_then(|part| part.split_once(':'));
     Some(part.filter(|_| call.is_spawn).map_or(call, |(_, id)| CallId::parse(id)).title())

@@ -1,6 +1,7 @@
-//! Reads a job's saved steps in their order, which is its *journal*: for a replay, for a restart and for its stream.
+//! Reads a job's saved steps in their order, which is its *journal*: for a replay, a restart, a fork, its stream and people.
 
 mod cut;
+mod entries;
 mod replay;
 mod stream;
 #[cfg(test)]
@@ -10,8 +11,9 @@ use std::collections::{BTreeMap, HashSet};
 
 pub(crate) use self::cut::wait_title;
 pub use self::cut::{Cut, acted_on, has_history, titles};
+pub use self::entries::{EntryKind, JournalEntry, entries};
 pub use self::replay::{LateStart, Overtaken, Replay, SavedCall, SavedFailure};
-pub use self::stream::{PHASE_MARK, rewind};
+pub use self::stream::{PHASE_MARK, covered, rewind};
 use crate::model::steps::{StepName, short};
 use crate::value::Json;
 

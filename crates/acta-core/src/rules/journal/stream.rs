@@ -51,6 +51,19 @@ pub fn rewind(landmarks: &[StoredChunk], journal: &Journal, only: Option<&Rewind
     (resets, marks)
 }
 
+/// The events and marks of a job's whole `stream` that stand if its journal is only this.
+pub fn covered(mut stream: Vec<StoredChunk>, journal: &Journal) -> Vec<Chunk> {
+    let landmarks: Vec<_> = stream.iter().filter(|stored| stored.is_landmark).cloned().collect();
+    let (resets, _) = rewind(&landmarks, journal, None);
+    let void_from: BTreeMap<_, _> =
+        resets.iter().filter_map(|reset| Some((&reset.step, reset.voids_from()?))).collect();
+    stream.retain(|stored| {
+        stored.chunk.kind != ChunkKind::Reset
+            && void_from.get(&stored.chunk.step).is_none_or(|from| stored.number < *from)
+    });
+    stream.into_iter().map(|stored| stored.chunk).collect()
+}
+
 /// What a journal says about calls.
 struct Saved<'j> {
     names: HashSet<&'j str>,

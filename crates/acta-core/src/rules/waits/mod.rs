@@ -88,6 +88,7 @@ impl<'s> Resolver<'s> {
             WaitQuestion::Inbox { call, signal } => self.inbox(call, signal),
             // Only an amendment can act on it.
             WaitQuestion::Dropped { .. } => Ok(WaitAnswer::default()),
+            WaitQuestion::Limit { .. } => Err(Error::conflict("only the ledger can give a step its units")),
             WaitQuestion::Retry(failed) => self.retry(failed),
             WaitQuestion::Unseen { children, seen } => Ok(Self::unseen(*children, *seen)),
             WaitQuestion::Children { call, spawned } => self.children(call, *spawned),

@@ -89,6 +89,18 @@ pub enum WaitQuestion {
     },
     /// A try of a step with retries of its own has failed, or a later run has come back to that step.
     Retry(#[cfg_attr(feature = "openapi", schema(inline))] FailedTry),
+    /// Before each try of a step that has a limit. The answer has `pending`, `pauseMs` or `refused`, or else the try may
+    /// begin at once.
+    Limit {
+        /// The id of the call.
+        #[serde(deserialize_with = "name")]
+        #[cfg_attr(feature = "openapi", schema(value_type = crate::value::Label))]
+        step: String,
+        /// The name of one of the queue's limits.
+        limit: Name,
+        /// How many of its units the try takes; 1 by default.
+        cost: Option<u32>,
+    },
     /// Before a run succeeds: whether a child has failed without the handler looking at it.
     Unseen {
         /// How many children the run's waits have covered.
@@ -297,6 +309,9 @@ pub struct WaitAnswer {
     /// Pause for this many milliseconds before the step's next try, and keep the job meanwhile.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause_ms: Option<u64>,
+    /// The step cannot use its limit. Fail the job for good with this message and the code `step-limit`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
     /// A child has failed unseen. Fail the job for good with this message and the code `child-failed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unseen: Option<String>,

@@ -197,6 +197,14 @@ impl Rows for PgRows<'_> {
         self.save_attribute(row, "withdrawn", withdrawn.then_some("true"))
     }
 
+    fn save_stream_root(&mut self, row: u64, root: &JobId) -> Result<()> {
+        self.save_attribute(row, "stream", Some(&serde_json::json!(root).to_string()))
+    }
+
+    fn save_forks(&mut self, row: u64, forks: &[JobId]) -> Result<()> {
+        self.save_attribute(row, "forks", Some(&serde_json::json!(forks).to_string()))
+    }
+
     fn save_keys(&mut self, row: u64, key: &Label, dedup_key: Option<&Label>) -> Result<()> {
         let params = params![row.cast_signed() => INT8, key.as_str() => TEXT, dedup_key.map(Label::as_str) => TEXT];
         self.write(Write::JobKeys(row), params)

@@ -310,6 +310,11 @@ impl Rows for SqlRows<'_, '_> {
         self.session.db.execute(statement!("save_attribute"), params).map(drop)
     }
 
+    fn save_forks(&mut self, row: u64, forks: &[JobId]) -> Result<()> {
+        let params = (row.cast_signed(), "forks", serde_json::json!(forks).to_string());
+        self.session.db.execute(statement!("save_attribute"), params).map(drop)
+    }
+
     fn save_keys(&mut self, row: u64, key: &Label, dedup_key: Option<&Label>) -> Result<()> {
         let params = (row.cast_signed(), key.as_str(), dedup_key.map(Label::as_str));
         self.session.db.execute(statement!("save_job_keys"), params).map(drop)

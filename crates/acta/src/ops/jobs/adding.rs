@@ -1,6 +1,8 @@
 //! Adding jobs that have no Rust type.
 
-use acta_core::interface::{Delivered, Enqueued, JobBatch, RequestKey, Swap};
+use std::sync::Arc;
+
+use acta_core::interface::{Delivered, Enqueued, Inheritance, JobBatch, RequestKey, Swap};
 use acta_core::model::JobSpec;
 use acta_core::value::envelope::is_encrypted;
 use acta_core::value::pointer::has_value_at;
@@ -22,12 +24,13 @@ pub struct AddRequest {
     pub(crate) jobs: Vec<JobSpec>,
     pub(crate) key_and_digest: Option<(String, String)>,
     pub(crate) is_shared: bool,
+    pub(crate) inheritance: Option<Arc<Inheritance>>,
 }
 
 impl AddRequest {
     /// A request for these jobs.
     pub fn new(jobs: Vec<JobSpec>) -> Self {
-        Self { jobs, key_and_digest: None, is_shared: false }
+        Self { jobs, key_and_digest: None, is_shared: false, inheritance: None }
     }
 
     /// Says whether the jobs come from separate callers. A queue with a cap on its backlog then refuses the request,
@@ -111,7 +114,7 @@ impl Queue {
     /// See [`JobBatch::only_if`].
     #[doc(hidden)]
     pub async fn add_new(&self, request: AddRequest, only_if: Option<Swap>) -> Result<AddOutcome> {
-        let AddRequest { mut jobs, key_and_digest, is_shared } = request;
+        let AddRequest { mut jobs, key_and_digest, is_shared, inheritance } = request;
         for (index, job) in jobs.iter_mut().enumerate() {
             self.ledger.stack.enqueue(&self.namespace, job).map_err(|error| error.at(index))?;
         }
@@ -136,7 +139,10 @@ impl Queue {
         let unreadable = jobs.first().and_then(|job| unreadable_warning(&config, job));
         let replacing: Vec<_> = jobs.iter().map(|job| job.attributes.replaces()).collect();
         let mut batch = JobBatch::new(self.namespace.clone(), jobs).shared(is_shared).only_if(only_if);
-        batch.carried = self.ledger.pick_up_claim(&batch).await;
+        match inheritance {
+            None => batch.carried = self.ledger.pick_up_claim(&batch).await,
+            inheritance => batch.inheritance = inheritance,
+        }
         let (mut items, is_own_doing): (Vec<Added>, _) = match request_key {
             Some(key) => self.add_once(batch, &keys, key).await?,
             None => (store.add(batch).await?.into_iter().map(Into::into).collect(), true),

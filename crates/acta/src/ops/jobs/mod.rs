@@ -6,6 +6,7 @@ pub(crate) mod attachments;
 pub(crate) mod diagnosis;
 pub(crate) mod failures;
 pub(crate) mod following;
+pub(crate) mod forking;
 mod life;
 pub(crate) mod lookup;
 mod pauses;
@@ -20,8 +21,9 @@ mod wait_titles;
 
 use std::collections::{HashMap, HashSet};
 
-use acta_core::interface::JobQuery;
+use acta_core::interface::{JobQuery, LifeParts};
 use acta_core::model::Entry;
+use acta_core::rules::journal::{self, JournalEntry};
 use acta_core::{Error, Family, JobId, Json, Label, Name, Namespace, Result, StoreExt as _};
 
 use super::{BATCH, JobView, ScanProgress};
@@ -176,6 +178,12 @@ impl Jobs {
             *value = self.ledger.encryption().decrypt_step(name, value)?;
         }
         Ok(steps)
+    }
+
+    /// What a job's handler has called, in order: its steps, spawns and waits, with their values, failures and times.
+    pub async fn journal(&self, id: &JobId) -> Result<Vec<JournalEntry>> {
+        let (found, life) = tokio::try_join!(self.outline(id), self.life(id, LifeParts::Steps))?;
+        Ok(journal::entries(&found.job, &life.steps))
     }
 
     /// A job's log from a byte offset on.

@@ -95,6 +95,14 @@ pub fn phases(job: &Job, life: &Life, now: Timestamp) -> Vec<Phase> {
     builder.phases
 }
 
+/// When the job was first claimed. If release 0.5 has run it, which did not record that, this is when it was added.
+pub fn first_claim(job: &Job, life: &Life) -> Option<Timestamp> {
+    let ended = life.history.iter().filter(|(entry, _)| entry.ended().is_some());
+    let recorded = ended.map(|(_, times)| times.claimed_at.unwrap_or(job.identity.created_at));
+    let others = claims_without_entry(&life.steps).into_values().map(|(start, _)| start);
+    recorded.chain(others).chain(job.standing.claimed_at).min()
+}
+
 fn is_rescheduling(entry: &Entry) -> bool {
     entry.event == EventKind::Postponed && entry.previous_payload().is_none()
 }

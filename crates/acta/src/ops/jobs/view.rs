@@ -4,7 +4,7 @@ use std::ops::Deref;
 
 use acta_core::interface::Found;
 use acta_core::model::gate::alone_until;
-use acta_core::model::{EndReason, Entry, Exception, Interruptions};
+use acta_core::model::{EndReason, Entry, Exception, ForkOrigin, Interruptions};
 use acta_core::{Attributes, Handled, Item, Job, JobId, Json, Namespace, State, Timestamp};
 use serde::{Serialize, Serializer};
 
@@ -100,6 +100,10 @@ impl Serialize for JobView {
             interruptions: Option<&'a Interruptions>,
             #[serde(rename = "aloneUntil", skip_serializing_if = "Option::is_none")]
             alone_until: Option<Timestamp>,
+            #[serde(rename = "forkOf", skip_serializing_if = "Option::is_none")]
+            fork_of: Option<&'a ForkOrigin>,
+            #[serde(skip_serializing_if = "<[_]>::is_empty")]
+            forks: &'a [JobId],
         }
         let (timeout_at, holds_lane) = (self.job.standing.timeout_at(), self.job.standing.holds_lane());
         let parent = self.job.identity.parent();
@@ -114,6 +118,8 @@ impl Serialize for JobView {
             holds_lane,
             interruptions: Some(self.job.identity.interruptions()).filter(|counts| !counts.is_empty()),
             alone_until: alone_until(&self.job.standing),
+            fork_of: self.job.identity.fork_of(),
+            forks: self.job.identity.forks(),
         }
         .serialize(serializer)
     }

@@ -1,15 +1,16 @@
-//! Holding a limit until a time, as a handler does when a service asks it to slow down.
+//! What a handler does with a limit: it takes units for a step, or holds it when a service asks it to slow down.
 
-use acta_core::interface::Claimant;
+use acta_core::interface::{Claimant, StepTurn, UnitRequest};
+use acta_core::model::Limit;
 use acta_core::rules::Refusal;
-use acta_core::{Error, JobId, Name, Namespace, Result, StoreExt as _, Timestamp};
+use acta_core::{Error, Identity, JobId, Name, Namespace, QueueConfig, Result, StoreExt as _, Timestamp};
 
 use crate::access::grants::Right;
 use crate::ops::{CallerOps, Claims};
 
 impl Claims {
-    /// Lets no job start before `until` under a limit of a claimed job, or under its partition of that limit. The
-    /// default is the job's most specific limit.
+    /// Lets no job start before `until` under a limit of a claimed job, or under its partition of that limit. That
+    /// also holds the steps which use it. The default is the job's most specific limit, or else the only one for steps.
     pub async fn hold_limit(
         &self,
         id: &JobId,
@@ -41,20 +42,23 @@ impl CallerOps<'_> {
         if !is_own || !job.state.is_held() {
             return Err(Refusal::LeaseLost.error(&id, job.state, job.fence, job.claimed_by.as_ref(), &claimant));
         }
-        let mut limits = queue.config().await?.limits;
-        limits.retain(|limit| name.as_ref().is_none_or(|name| *name == limit.name));
-        limits.sort_by_key(crate::Limit::is_overall);
-        for limit in limits {
-            if let Some(partition) = limit.partition_of(&found.job.identity) {
-                return self
-                    .ledger
-                    .store()
-                    .hold_limit(namespace, format!("{}:{partition}", limit.name), Some(until))
-                    .await;
-            }
-        }
-        let named = name.map_or_default(|name| format!(" named {name}"));
-        Err(Error::conflict(format!("no limit{named} applies to {id}; add one with `orchestrator limits set`")))
+        let (config, job) = (queue.config().await?, &found.job.identity);
+        let limit = match &name {
+            Some(name) => config.limit(name),
+            None => default_limit(&config, job),
+        };
+        let Some(limit) = limit else {
+            let named = name.map_or_default(|name| format!(" named {name}"));
+            let remedy = "name one of its queue's limits, or add one with `orchestrator limits set`";
+            return Err(Error::conflict(format!("no limit{named} applies to {id}; {remedy}")));
+        };
+        self.ledger.store().hold_limit(namespace, limit.key_for(job), Some(until)).await
+    }
+
+    pub(crate) async fn take_units(&self, mut request: UnitRequest) -> Result<StepTurn> {
+        self.queue(Right::Consume, &request.namespace)?;
+        request.claimant = self.claimant(&request.id, request.claimant).await?;
+        self.ledger.store().take_units(request).await
     }
 
     pub(crate) async fn resume_limit(&self, namespace: Namespace, name: Name, partition: Option<String>) -> Result<()> {
@@ -70,4 +74,11 @@ impl CallerOps<'_> {
         self.ledger.audit(format!("resume limit {name}{partition} on {namespace:#}")).await;
         Ok(())
     }
+}
+
+fn default_limit<'c>(config: &'c QueueConfig, job: &Identity) -> Option<&'c Limit> {
+    let own =
+        config.limits.iter().filter(|limit| limit.partition_of(job).is_some()).min_by_key(|limit| limit.is_overall());
+    let of_steps: Vec<_> = config.limits.iter().filter(|limit| limit.is_steps_only()).collect();
+    own.or(if let [only] = of_steps[..] { Some(only) } else { None })
 }

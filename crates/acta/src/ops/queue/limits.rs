@@ -28,6 +28,8 @@ pub struct Limits(Queue);
 pub struct LimitRequest {
     /// Only for jobs with this name.
     pub job: Option<Name>,
+    /// Count only the steps that name the limit, and not the starts of jobs.
+    pub steps_only: Option<bool>,
     /// A JSON pointer into the payload, such as `/tenant`.
     #[cfg_attr(feature = "openapi", schema(max_length = 200))]
     pub by: Option<String>,
@@ -103,7 +105,7 @@ impl Limits {
     async fn check_pointer(&self, limit: &Limit) -> Result<Option<String>> {
         let Some(pointer) = &limit.by else { return Ok(None) };
         let mut query = JobQuery::new().queue(&self.0.namespace).limit(SAMPLED_JOBS);
-        query.name.clone_from(&limit.job);
+        query.name = limit.job.clone().filter(|_| !limit.is_steps_only());
         let jobs = self.0.ledger.jobs().list(query).await?.jobs;
         let is_unmatched = !jobs.is_empty() && !jobs.iter().any(|job| has_value_at(job.payload(), pointer));
         Ok(is_unmatched.then(|| {
@@ -143,6 +145,12 @@ impl Limits {
         let quota = Quota::default().concurrency(request.concurrency).rate(request.rate).burst(request.burst);
         let mut given = Limit::new(name, quota.windows(request.windows.unwrap_or_default()))?;
         (given.job, given.by) = (request.job, request.by);
+        if request.steps_only == Some(true) {
+            if let Some(job) = given.job.as_ref().filter(|_| !given.is_steps_only()) {
+                return Err(Error::invalid("job", job.as_str(), "chooses starts to count; leave it or stepsOnly out"));
+            }
+            given = given.steps_only();
+        }
         let joining = request.shared_with.unwrap_or_default();
         let theirs =
             if joining.is_empty() { Vec::new() } else { self.0.ledger.store().policies(joining.clone()).await? };

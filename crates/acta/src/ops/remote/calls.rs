@@ -16,7 +16,9 @@ use super::declare::calls;
 use crate::access::grants::Scope;
 use crate::ops::claims::workers::Troubles;
 use crate::ops::streams::events::{StreamEvent, StreamPage};
-use crate::ops::{AddOutcome, Added, Author, BulkOutcome, CallerOps, ClaimRequest, EmptyDetails, JobAction};
+use crate::ops::{
+    AddOutcome, Added, Author, BulkOutcome, CallerOps, ClaimRequest, EmptyDetails, Fork, Forked, JobAction,
+};
 use crate::{Schedule, ScheduleStatus};
 
 /// How long a server keeps a [`Call::Changed`] waiting.
@@ -36,6 +38,8 @@ calls! {
         Operate: operate(queue: Namespace, ids: Vec<JobId>, action: JobAction) -> Vec<Result<Operated>>;
         Wipe: wipe(queue: Namespace) -> ();
         Retry: retry(id: JobId) -> BulkOutcome;
+        Fork: fork(id: JobId, fork: Fork) -> Forked;
+        TakeUnits: take_units(request: UnitRequest) -> StepTurn;
         Hold: hold(queue: Namespace, lane: Option<Label>, paused: bool) -> ();
         HoldRobot: hold_robot(queue: Namespace, robot: Label, paused: bool) -> ();
         HoldLimit: hold_limit(queue: Namespace, id: JobId, claimant: Claimant, limit: Option<Name>, until: Timestamp) -> ();
@@ -167,6 +171,7 @@ impl Call {
             | Self::Report { .. }
             | Self::AppendLog { .. }
             | Self::Emit { .. }
+            | Self::TakeUnits { .. }
             | Self::KeepWorkerNames { .. }
             | Self::Register { .. }
             | Self::Outline { .. }
@@ -246,6 +251,8 @@ wire_structs! {
     AddOutcome { items, warnings }
     Added { id, created, state, payload_differs, replaced, skipped }
     BulkOutcome { changed, refused, refusals }
+    Fork { from_step, payload, key, is_dry_run }
+    Forked { id, created, repeats }
     StreamPage { items, next, ended }
 }
 

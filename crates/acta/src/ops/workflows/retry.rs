@@ -38,6 +38,7 @@ struct Ended {
 struct Survey {
     seen: HashSet<JobId>,
     leads: Vec<Lead>,
+    has_fork: bool,
     /// The unsuccessful jobs of a workflow, by row.
     ended: BTreeMap<u64, Ended>,
     /// The jobs that an interrupted retry may have left delayed, and until when.
@@ -166,7 +167,12 @@ impl Jobs {
                 let on = [Relation::Children, Relation::Dependents].into_iter().filter(|_| leads_on);
                 queries.extend(on.chain(back).map(|relation| LinkQuery::new(id.clone(), relation).without_payloads()));
             }
-            self.find_parents(parents).await?.iter().for_each(|parent| survey.visit(parent, true));
+            for parent in self.find_parents(parents).await? {
+                // A fork shares children with its original, but its retry must not restart that.
+                if !survey.has_fork || parent.job.identity.forks().is_empty() {
+                    survey.visit(&parent, true);
+                }
+            }
             let pages = self.link_pages(&queries).await?;
             for (query, page) in std::mem::take(&mut queries).into_iter().zip(pages) {
                 queries.extend(page.next.map(|next| query.after(next)));
@@ -204,6 +210,7 @@ impl Survey {
         if !self.seen.insert(id.clone()) {
             return;
         }
+        self.has_fork |= job.identity.fork_of().is_some();
         let target = || Target { namespace: namespace.clone(), id: id.clone(), state };
         if matches!(state, State::Failed | State::Cancelled) && job.handled().is_none() {
             let code = job.detail.exception.as_ref().and_then(|exception| exception.code.as_deref());

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use acta_core::interface::{Amendment, Amendments, Claimant, JobUpdate, LifeParts};
-use acta_core::model::steps::StepName;
+use acta_core::interface::{Amendment, Amendments, Claimant, JobUpdate, LifeParts, StepTurn, UnitRequest};
+use acta_core::model::steps::{CallId, StepName};
 use acta_core::rules::files::check_claim;
 use acta_core::rules::waits::{
-    Excerpt, KnownWait, SavedSteps, WaitAnswer, WaitQuestion, has_parallel_signal_waits, known_waits, replay_warning,
+    Excerpt, KnownWait, PendingWait, SavedSteps, WaitAnswer, WaitQuestion, has_parallel_signal_waits, known_waits,
+    replay_warning,
 };
 use acta_core::{Job, Json, Namespace, Result, Timestamp};
 
@@ -37,6 +38,11 @@ impl Jobs {
         collects: bool,
     ) -> Result<WaitAnswer> {
         let (id, store) = (&job.identity.id, &**self.ledger.store());
+        if let WaitQuestion::Limit { step, limit, cost } = question {
+            let (namespace, id, step, limit, cost) =
+                (queue.clone(), id.clone(), step.clone(), limit.clone(), cost.unwrap_or(1));
+            return self.take_units(UnitRequest { namespace, id, claimant, step, limit, cost }).await;
+        }
         let (mut answer, mut excerpt) = self.resolve_and_save(queue, job, &claimant, question).await?;
         let amend = |amendment| store.amend(Amendments::new(queue.clone(), vec![(id.clone(), amendment)]));
         // A remote robot gets signals only by settling, so it has none to return.
@@ -68,6 +74,19 @@ impl Jobs {
         }
         if let Some(entry) = answer.entry.as_ref().filter(|_| collects) {
             answer.entry_value = excerpt.value(store, id, entry).await?;
+        }
+        Ok(answer)
+    }
+
+    async fn take_units(&self, request: UnitRequest) -> Result<WaitAnswer> {
+        let (title, mut answer) = (CallId::parse(&request.step).title(), WaitAnswer::default());
+        match self.ledger.perform().take_units(request).await {
+            Ok(StepTurn::RunAfter(millis)) => answer.pause_ms = Some(millis).filter(|millis| *millis > 0),
+            Ok(StepTurn::AskAt(time)) => answer.pending = Some(PendingWait { signal: None, until: Some(time) }),
+            Err(error) if error.is_invalid() => {
+                answer.refused = Some(format!("the step {title:?} cannot run: {error}"))
+            }
+            Err(error) => return Err(error),
         }
         Ok(answer)
     }

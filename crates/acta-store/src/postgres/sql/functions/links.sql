@@ -20,6 +20,12 @@ LANGUAGE sql STABLE AS $$
     WHERE (SELECT n.path >= {FIRST_PATH} FROM acta.namespaces n WHERE n.ns = j.ns) LIMIT 1
 $$;
 
+-- The oldest job that awaits this one as its child. The others are forks of that job.
+CREATE OR REPLACE FUNCTION acta._parent_of(child bigint) RETURNS TABLE (job bigint)
+LANGUAGE sql STABLE AS $$
+    SELECT l.job FROM acta.links l WHERE l.source = child AND l.is_child ORDER BY l.job LIMIT 1
+$$;
+
 -- Wakes the workers of these queues at the commit. A transaction that has notified cannot be prepared, so where the
 -- server allows that, an application's transaction leaves the workers to their next poll.
 CREATE OR REPLACE FUNCTION acta._wake(spaces integer[]) RETURNS void

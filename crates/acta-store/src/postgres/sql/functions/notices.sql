@@ -55,9 +55,8 @@ BEGIN
             SELECT o.ctid AS at, o.*, (SELECT d.wait FROM acta.details d WHERE d.job = o.job) FROM acta.standing o
             WHERE o.job = i.job AND o.state < {SUCCEEDED} AND o.flags & {CANCEL_REQUESTED} = 0 LIMIT 1) s
         LEFT JOIN LATERAL (
-            SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = l.job) FROM acta.links l
-            WHERE l.source = s.job AND l.is_child
-              AND (SELECT o.state FROM acta.standing o WHERE o.job = l.job) = {CANCELLED}
+            SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = l.job) FROM acta._parent_of(s.job) l
+            WHERE (SELECT o.state FROM acta.standing o WHERE o.job = l.job) = {CANCELLED}
             LIMIT 1) p ON true
         LEFT JOIN LATERAL (
             SELECT l.source_id, l.status FROM acta.links l
@@ -156,16 +155,16 @@ BEGIN
         EXIT WHEN NOT has_more;
         IF array_remove(sources, NULL) <> '{}' THEN
             FOR stale IN
-                SELECT l.job, l.position, {LINK_STATUS} AS status
+                SELECT l.job, l.is_child, l.position, {LINK_STATUS} AS status
                 FROM unnest(notified, sources) i (job, source)
                 CROSS JOIN LATERAL (
                     SELECT * FROM acta.links o
-                    WHERE o.source = i.source AND NOT o.is_child AND o.job = i.job OFFSET 0) l
+                    WHERE o.source = i.source AND o.is_child = ANY ('{f,t}') AND o.job = i.job OFFSET 0) l
                 LEFT JOIN LATERAL (SELECT o.state FROM acta.standing o WHERE o.job = i.source LIMIT 1) s ON true
                 WHERE l.status <> {LINK_STATUS}
             LOOP
                 UPDATE acta.links l SET status = stale.status
-                WHERE l.job = stale.job AND NOT l.is_child AND l.position = stale.position;
+                WHERE l.job = stale.job AND l.is_child = stale.is_child AND l.position = stale.position;
             END LOOP;
         END IF;
         decided := acta._decide(space, ARRAY(SELECT DISTINCT unnest(notified) ORDER BY 1), now_ms);

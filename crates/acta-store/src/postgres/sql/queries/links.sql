@@ -25,8 +25,8 @@ SELECT i.job, o.source, o.id, o.status FROM unnest($1) i (job), LATERAL (
     SELECT l.source, l.source_id, l.status, l.position FROM acta.links l
     WHERE l.job = i.job AND NOT l.is_child AND l.status > {SUCCEEDED}
     UNION ALL
-    SELECT l.job, (SELECT j.id FROM acta.jobs j WHERE j.job = l.job), NULL, NULL FROM acta.links l
-    WHERE l.source = i.job AND l.is_child AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) = {CANCELLED}
+    SELECT l.job, (SELECT j.id FROM acta.jobs j WHERE j.job = l.job), NULL, NULL FROM acta._parent_of(i.job) l
+    WHERE (SELECT s.state FROM acta.standing s WHERE s.job = l.job) = {CANCELLED}
 ) o (source, id, status, position)
 ORDER BY o.position
 
@@ -39,7 +39,7 @@ SELECT status, count(*) FROM acta.links WHERE job = $1 AND is_child AND position
 -- name: linkages
 -- For each of the jobs $1: its awaiting parent, whether it has dependencies or dependents, whether it has children, and
 -- its first child that would make a new job with its deduplication key a duplicate.
-SELECT i.job, (SELECT l.job FROM acta.links l WHERE l.source = i.job AND l.is_child LIMIT 1),
+SELECT i.job, (SELECT l.job FROM acta._parent_of(i.job) l),
        coalesce((SELECT true FROM acta.links l WHERE l.source = i.job AND NOT l.is_child LIMIT 1),
                 (SELECT true FROM acta.links l WHERE l.job = i.job AND NOT l.is_child LIMIT 1), false),
        coalesce((SELECT true FROM acta.links l WHERE l.job = i.job AND l.is_child LIMIT 1), false),
@@ -53,6 +53,10 @@ FROM unnest($1) i (job)
 -- name: lock_out_links
 -- Waits for the transactions that have added dependents; see acta._hold_dependencies.
 SELECT FROM acta.jobs WHERE job = ANY ($1) ORDER BY job FOR UPDATE
+
+-- name: lock_original
+-- Keeps the job from being deleted, and other forks from changing its list of them.
+SELECT FROM acta.jobs WHERE job = $1 FOR NO KEY UPDATE
 
 -- name: are_needed
 SELECT i.job, acta._needed_until(i.job, 0, 0) IS NOT NULL FROM unnest($1) i (job)
