@@ -377,3 +377,40 @@ test("a step's events precede its commit, and its repeat after a rollback replac
   const [{ value }, { state }] = await Array.fromAsync(client.stream(job));
   assert.deepEqual([value, state], ["second", "succeeded"]);
 });
+
+function chargedSteps(proxy) {
+  return proxy.sent("waits").flatMap(({ body: { question } }) => (question.kind === "limit" ? question.step : []));
+}
+
+test("a step with a limit is charged for each try, and a long wait rolls its transaction back", async (context) => {
+  const { database, proxy, queue, run, write } = await openShop(context);
+  await queue.setLimit("model", { stepsOnly: true, windows: ["3/1d"] });
+  let tries = 0;
+  const job = await run((job) =>
+    transaction(database, async (connection) => {
+      const options = { limit: "model", connection, maxAttempts: 2, backoff: "none" };
+      const flaky = () => (++tries === 1 ? Promise.reject(new Error("busy")) : write(job, "charge"));
+      await job.step("before", () => write(job, "before"), options);
+      await job.step("charge", flaky, options);
+      await job.step("after", () => write(job, "after"), options);
+    }),
+  );
+  assert.deepEqual(chargedSteps(proxy), ["before", "charge", "charge", "after"]);
+  assert.deepEqual([job.finishedAt, job.failure, job.writes], [undefined, undefined, []]);
+  assert.ok(job.runAt - Date.now() > 23 * 3_600_000);
+});
+
+test("a step that an earlier try of its outer step has committed is not charged again", async (context) => {
+  const { database, proxy, queue, run, write } = await openShop(context);
+  await queue.setLimit("model", { stepsOnly: true, windows: ["1/1d"] });
+  let tries = 0;
+  const job = await run((job) => {
+    const charge = (connection) => job.step("charge", () => write(job, "charge"), { limit: "model", connection });
+    const outer = async () => {
+      await transaction(database, charge);
+      if (++tries === 1) throw new Error("busy");
+    };
+    return job.step("outer", outer, { maxAttempts: 2, backoff: "none" });
+  });
+  assert.deepEqual([job.state, job.writes, chargedSteps(proxy)], ["succeeded", ["charge"], ["charge"]]);
+});

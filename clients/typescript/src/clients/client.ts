@@ -12,6 +12,7 @@ import { isFinished, JobFailedError, toChildCounts, toJob, toLinkedJob } from ".
 import { encode, type Stored, withMember } from "../model/json.js";
 import { checkFlag, checkLabel, checkName, jobPath, keyHeader, qualify } from "../model/names.js";
 import type { Signal, SignalName, SignalPayload } from "../model/signals.js";
+import { type StepEntry, toStepEntry } from "../model/step-entry.js";
 import type { StreamEvent } from "../model/stream.js";
 import { type Duration, limitMs } from "../model/time.js";
 import type { Wire } from "../model/wire.js";
@@ -19,6 +20,7 @@ import { Announcer } from "../private-server/announcer.js";
 import { PrivateTransport } from "../private-server/transport.js";
 import { isDatabaseUrl } from "../private-server/url.js";
 import { Feed, type StreamOptions, toEvent } from "../producing/feed.js";
+import { fork, type Forked, type ForkOptions, type ForkPlan } from "../producing/fork.js";
 import { KEY_OPTIONS, type KeyOptions, withJobId } from "../producing/lookup.js";
 import { Producer } from "../producing/producer.js";
 import {
@@ -64,7 +66,8 @@ export interface ClientOptions {
    * on a loopback address.
    *
    * Enqueueing and declaring schedules need the right `add`, a worker needs `consume`, and `find` needs `read`.
-   * `result` and `follow` need `read`, or `follow` for the jobs that the token has added.
+   * `result` and `follow` need `read`, or `follow` for the jobs that the token has added. Declaring limits and settings
+   * needs `operate`, and `fork` needs `read`, `add` and `operate`.
    */
   token?: string | undefined;
   /** The PEM certificates to trust. They replace those of Node.js, which include `NODE_EXTRA_CA_CERTS`. */
@@ -357,6 +360,37 @@ export class Client {
   ): Promise<string[]> {
     const { repeats } = await this.#act<{ repeats?: string[] }>(job, "restart", options, "keepSteps", "fromStep");
     return repeats ?? [];
+  }
+
+  /** Lists the steps, spawns, waits and patches of a job, given by its id or {@link KeyOptions | key}, in order. */
+  async steps(job: string | JobRef, options: KeyOptions = {}): Promise<StepEntry[]> {
+    refuseUnknown(options, KEY_OPTIONS);
+    const { body } = await withJobId(this.#http, job, options, (id, headers, scope) =>
+      this.#http.send<Page<Wire<"JournalEntry">>>({ ...get(`${jobPath(id)}/journal`), headers }, scope),
+    );
+    return body.items.map((raw) => toStepEntry(raw, this.#http.cipher));
+  }
+
+  /**
+   * Adds a job that has the saved steps and the stream of another from before `fromStep`, and goes on from there. The
+   * original is given by its id or {@link KeyOptions | key}. It may be in any state, and is not changed.
+   *
+   * What had not ended when that step began runs again, so later approvals are asked for again. The fork has the
+   * original's options, metadata and input files, but not its keys.
+   */
+  fork<Result = unknown, Signals = unknown, Events = unknown>(
+    job: string | JobRef<Result, Signals, Events>,
+    options: ForkOptions & { dryRun?: false | undefined },
+  ): Promise<Forked<Result, Signals, Events>>;
+  /** Adds nothing, and says what a fork would run again. */
+  fork(job: string | JobRef, options: ForkOptions & { dryRun: true }): Promise<ForkPlan>;
+  /** Either of those. */
+  fork<Result = unknown, Signals = unknown, Events = unknown>(
+    job: string | JobRef<Result, Signals, Events>,
+    options: ForkOptions,
+  ): Promise<Forked<Result, Signals, Events> | ForkPlan>;
+  fork(job: string | JobRef, options: ForkOptions): Promise<Forked | ForkPlan> {
+    return fork(this.#http, job, options);
   }
 
   /** Restarts the failed jobs of a job's workflow, and those that they cancelled. They keep their steps. */

@@ -1,28 +1,17 @@
 import { type Target, targetNamed } from "../items/batch.js";
 import type { Added, EnqueueOptions, Staged, TransactionOptions } from "../items/enqueued.js";
 import type { JobOptions, NamedItem } from "../items/items.js";
-import { refuseUnknown, ValidationError } from "../model/errors.js";
-import { type Job, toJob } from "../model/job.js";
-import { bareNamesHeader, checkLabel } from "../model/names.js";
-import { formatMoment, moment, type Time } from "../model/time.js";
-import type { Wire } from "../model/wire.js";
+import { refuseUnknown } from "../model/errors.js";
+import type { Job } from "../model/job.js";
+import { storeNow } from "../producing/declaration.js";
+import { findAll, type FindOptions, findPage, type FindPageOptions, type JobPage } from "../producing/find.js";
+import { declareLimit, deleteLimit, type LimitOptions } from "../producing/limits.js";
 import type { Producer } from "../producing/producer.js";
 import { deleteSchedule, putSchedule, type Schedule, type ScheduleOptions } from "../producing/schedules.js";
+import { declareSettings, type QueueSettings } from "../producing/settings.js";
 import { CALL_OPTIONS, type CallOptions } from "../runtime/bounds.js";
 import { brand } from "../runtime/copies.js";
-import { get, type Http, type Page, paged } from "../transport/http.js";
-
-/** `timeout` bounds the request for each page. */
-export interface FindOptions extends CallOptions {
-  /** A status of this kind of queue, or a state. */
-  status?: string | undefined;
-  key?: string | undefined;
-  lane?: string | undefined;
-  name?: string | undefined;
-  /** Of the job's creation. A duration counts back from now. */
-  since?: Time | undefined;
-  until?: Time | undefined;
-}
+import type { Http } from "../transport/http.js";
 
 type Named = JobOptions & { name?: string | undefined };
 
@@ -63,29 +52,45 @@ export class Queue {
   }
 
   /**
-   * Lists matching jobs, newest first, without claiming them. An empty `key`, `lane` or `name` matches nothing.
+   * Returns one page of the matching jobs, newest first. For the next, pass its `cursor` with the same filters.
    *
-   * The queue must exist.
+   * ```typescript
+   * const { jobs, cursor } = await queue.find({ metadata: { customer: "acme" }, limit: 20 });
+   * ```
    */
-  async *find(options: FindOptions = {}): AsyncGenerator<Job, void> {
-    refuseUnknown(options, ["status", "key", "lane", "name", "since", "until", ...CALL_OPTIONS]);
-    const { status, key, lane, name } = options;
-    for (const [what, value] of Object.entries({ key, lane, name })) {
-      if (value !== undefined && typeof value !== "string") throw new ValidationError(`${what} must be a string`);
-    }
-    if (status !== undefined) checkLabel("status", status);
-    const [since, until] = (["since", "until"] as const).map((what) => {
-      return options[what] === undefined ? undefined : formatMoment(moment(what, options[what]));
-    });
-    // The server reads an empty filter as none, and would list every job.
-    if (key === "" || lane === "" || name === "") return;
-    const filter = { status, key, lane, name, since, until };
-    const path = `/queues/${this.name}/items`;
-    const headers = bareNamesHeader(this.target.givenQueue);
-    yield* paged(
-      (paging) => this.#http.call<Page<Wire<"Item">>>({ ...get(path, { ...filter, ...paging }), headers }, options),
-      (raw) => toJob(raw, this.#http.cipher),
-    );
+  find(options: FindPageOptions): Promise<JobPage>;
+  /** Lists all matching jobs, newest first, without claiming them. A queue that does not exist has none. */
+  find(options?: FindOptions & { limit?: undefined }): AsyncGenerator<Job, void>;
+  find(options: FindOptions & { limit?: number | undefined } = {}): Promise<JobPage> | AsyncGenerator<Job, void> {
+    return (options as typeof options | null)?.limit === undefined
+      ? findAll(this.#http, this.target, options)
+      : findPage(this.#http, this.target, options as FindPageOptions);
+  }
+
+  /**
+   * Changes the given settings, and creates the queue if necessary. It needs the right `operate`. At start-up use
+   * `Worker.configure`, which does not wait for the ledger.
+   */
+  async configure(settings: QueueSettings, options: CallOptions = {}): Promise<void> {
+    refuseUnknown(options, CALL_OPTIONS);
+    await storeNow(this.#http, declareSettings(this.#http.logger, this.target, settings), options);
+  }
+
+  /**
+   * Creates or replaces a limit, which also applies to the jobs that are already queued. Setting it again keeps what it
+   * has counted. It needs the right `operate`. At start-up use `Worker.limit`, which does not wait for the ledger.
+   *
+   * Deleting the code does not remove it; call `removeLimit`.
+   */
+  async setLimit(name: string, limit: LimitOptions, options: CallOptions = {}): Promise<void> {
+    refuseUnknown(options, CALL_OPTIONS);
+    await storeNow(this.#http, declareLimit(this.#http.logger, this.target, name, limit), options);
+  }
+
+  /** Removes a limit from this queue, if it has it. */
+  async removeLimit(name: string, options: CallOptions = {}): Promise<void> {
+    refuseUnknown(options, CALL_OPTIONS);
+    await deleteLimit(this.#http, this.target, name, options);
   }
 
   /** Creates or replaces a schedule, which fires until it is removed. `job` is the jobs' name; by default the schedule's. */

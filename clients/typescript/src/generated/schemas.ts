@@ -102,6 +102,11 @@ export interface components {
             failure?: components["schemas"]["FailedJob"];
             fence: number;
             finishedAt?: components["schemas"]["Timestamp"];
+            forkOf?: {
+                id: components["schemas"]["JobId"];
+                step: string;
+            };
+            forks?: components["schemas"]["JobId"][];
             handled?: {
                 actor?: components["schemas"]["Label"];
                 at: components["schemas"]["Timestamp"];
@@ -180,6 +185,7 @@ export interface components {
             };
         };
         EndReason: "failed" | "timed-out" | "worker-lost" | "waited" | "released" | "cancelled" | "shut-down" | "outage" | "interrupted" | "batch-failed" | "held" | "missing-key" | "not-started" | "conflict";
+        EntryKind: "step" | "spawn" | "sleep" | "signal" | "inbox" | "children" | "patch";
         Exception: {
             code?: string;
             details?: components["schemas"]["Json"];
@@ -204,6 +210,17 @@ export interface components {
             claimed: number;
             failed: number;
             succeeded: number;
+        };
+        ForkRequest: {
+            dryRun?: boolean;
+            fromStep: components["schemas"]["Label"];
+            payload?: components["schemas"]["Json"];
+            reason?: string | null;
+        };
+        Forked: {
+            created: boolean;
+            id?: components["schemas"]["JobId"];
+            repeats: string[];
         };
         Graph: {
             edges: components["schemas"]["GraphEdge"][];
@@ -304,6 +321,11 @@ export interface components {
             failure?: components["schemas"]["FailedJob"];
             fence?: number;
             finishedAt?: components["schemas"]["Timestamp"];
+            forkOf?: {
+                id: components["schemas"]["JobId"];
+                step: string;
+            };
+            forks?: components["schemas"]["JobId"][];
             handled?: {
                 actor?: components["schemas"]["Label"];
                 at: components["schemas"]["Timestamp"];
@@ -370,6 +392,14 @@ export interface components {
             queue?: string;
             status: components["schemas"]["LinkStatus"];
         };
+        JournalEntry: {
+            endedAt?: components["schemas"]["Timestamp"];
+            failures: components["schemas"]["Json"][];
+            kind: components["schemas"]["EntryKind"];
+            name: string;
+            startedAt?: components["schemas"]["Timestamp"];
+            value?: components["schemas"]["Json"];
+        };
         Json: unknown;
         Kept: {
             events: components["schemas"]["KeptEvent"][];
@@ -387,6 +417,17 @@ export interface components {
         Lease: {
             fence: number;
             id: components["schemas"]["JobId"];
+        };
+        LimitRequest: {
+            burst?: number | null;
+            by?: string | null;
+            concurrency?: number | null;
+            job?: components["schemas"]["Name"] | null;
+            partition?: string | null;
+            rate?: components["schemas"]["Rate"] | null;
+            sharedWith?: components["schemas"]["Namespace"][] | null;
+            stepsOnly?: boolean | null;
+            windows?: components["schemas"]["Windows"] | null;
         };
         LinkStatus: "unfinished" | "succeeded" | "failed" | "cancelled" | "missing";
         Log: {
@@ -547,6 +588,7 @@ export interface components {
             robot: components["schemas"]["Label"];
             wait?: components["schemas"]["Span"] | null;
         };
+        Rate: string;
         Rates: {
             lastHour: components["schemas"]["Flow"];
             lastMinute: components["schemas"]["Flow"];
@@ -779,6 +821,7 @@ export interface components {
             pauseMs?: number;
             pending?: components["schemas"]["PendingWait"];
             reached: string[];
+            refused?: string;
             spent?: boolean;
             uncommitted?: string;
             unseen?: string;
@@ -825,6 +868,11 @@ export interface components {
         } & Record<string, unknown>) & {
             kind: "retry";
         }) | {
+            cost?: number | null;
+            kind: "limit";
+            limit: components["schemas"]["Name"];
+            step: components["schemas"]["Label"];
+        } | {
             children: number;
             kind: "unseen";
             seen: number;
@@ -842,6 +890,7 @@ export interface components {
             last?: components["schemas"]["Label"] | null;
         };
         When: string;
+        Windows: string[];
         WorkerId: string;
         WorkerInfo: {
             concurrency: number;

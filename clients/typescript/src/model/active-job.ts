@@ -37,6 +37,16 @@ export interface StepOptions {
    */
   timeout?: Duration | undefined;
   /**
+   * The name of one of the queue's limits, from whose rate and windows each try takes units before it begins. A replay
+   * takes none. A short wait for them passes in place, outside the `timeout`. A long one gives the job back, like a
+   * sleep, and so rolls an open transaction back.
+   *
+   * If the queue has no such limit, or the cost can never fit, the job fails for good with the code `step-limit`.
+   */
+  limit?: string | undefined;
+  /** How many units each try takes, from 1 (the default) to 1,000,000. It needs `limit`. */
+  cost?: number | undefined;
+  /**
    * Your own and your libraries' classes of errors that the function may throw, each by its exact class. A later run
    * needs them to throw a saved failure again, because JavaScript cannot find a class by its name.
    *
@@ -75,7 +85,7 @@ export interface StepOptions {
 }
 
 export interface HoldOptions {
-  /** The limit's name. By default it is the most specific one that applies to the job. */
+  /** The limit's name. By default it is that of the step around the call, or else the job's most specific one. */
   limit?: string | undefined;
 }
 
@@ -255,6 +265,7 @@ export interface ActiveJob<Payload = unknown, Signals = AnySignals, Events = Any
   /**
    * Starts no job under this one's limit, or its partition, for a duration or until a time, on any worker. This job is
    * given back for as long, without using an attempt, and its handler then runs again from the top. It works inside a step.
+   * The steps that name the limit are held too.
    */
   holdLimit(until: Time, options?: HoldOptions): Promise<never>;
 

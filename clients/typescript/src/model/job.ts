@@ -68,6 +68,10 @@ export interface Job {
   finishedAt: Date | undefined;
   after: string[];
   parent: string | undefined;
+  /** For a fork: its original, and the first step that it runs itself. */
+  forkOf: { id: string; step: string } | undefined;
+  /** The ids of its latest 100 forks, oldest first. */
+  forks: string[];
   /** Every field that the server sent. It is never decrypted. */
   raw: Readonly<Record<string, unknown>>;
 }
@@ -148,6 +152,8 @@ export function toJob(raw: Wire<"Item">, cipher: Cipher): Job {
     finishedAt: dateOf(raw.finishedAt),
     after: raw.after ?? [],
     parent: raw.parent,
+    forkOf: raw.forkOf,
+    forks: raw.forks ?? [],
     raw,
   };
 }

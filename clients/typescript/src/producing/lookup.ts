@@ -9,7 +9,7 @@ import { bounded, CALL_OPTIONS, type CallOptions, type Scope } from "../runtime/
 import { get, type Http, type Request } from "../transport/http.js";
 
 /**
- * For `result`, `signal`, `unreadSignals` and `cancel`, which take a job's `key` as well as its id.
+ * For the calls, such as `result`, `signal` and `cancel`, that take a job's `key` as well as its id.
  *
  * Text that can be an id is tried as one first. If several jobs have the key, the call rejects with an `ApiError` that
  * lists them. {@link JobDefinition.ref} narrows the search to the jobs of a definition.

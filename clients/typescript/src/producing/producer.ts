@@ -68,12 +68,7 @@ export class Producer {
 
   /** Not `async`: a synchronous transaction awaits nothing, so only an error that is thrown at once rolls it back. */
   #enqueue({ queue }: Target, options: Options, makeBatch: () => Batch): Promise<(Added | Staged)[]> {
-    if (program.isStarting) {
-      throw new ActaError(
-        "each child process runs this program up to run(), and would repeat this enqueue; " +
-          "give `isolation` a module, or a bundle, that only exports the worker",
-      );
-    }
+    refuseInStartingChild("enqueue");
     const connection = (options as Options | null)?.connection;
     const database = connection === undefined ? undefined : adapt(connection);
     if (database?.maybeSynchronous) return this.#stageAtOnce(database, queue, makeBatch(), checked(options));
@@ -149,6 +144,15 @@ export class Producer {
       replaced,
     }));
   }
+}
+
+/** For a call that adds jobs. */
+export function refuseInStartingChild(call: "enqueue" | "fork"): void {
+  if (!program.isStarting) return;
+  throw new ActaError(
+    `each child process runs this program up to run(), and would repeat this ${call}; ` +
+      "give `isolation` a module, or a bundle, that only exports the worker",
+  );
 }
 
 /** For a statement that runs before `bounded` could refuse the call. */

@@ -9,8 +9,9 @@ import { refuseUnknown, ValidationError } from "../model/errors.js";
 import { encode, withMember } from "../model/json.js";
 import { bareNamesHeader, checkName, qualify } from "../model/names.js";
 import type { Wire } from "../model/wire.js";
-import { bounded, CALL_OPTIONS, type CallOptions } from "../runtime/bounds.js";
-import type { Http, Reply, Request } from "../transport/http.js";
+import { CALL_OPTIONS, type CallOptions } from "../runtime/bounds.js";
+import type { Http } from "../transport/http.js";
+import { type Declaration, storeNow } from "./declaration.js";
 
 export interface ScheduleOptions extends RunOptions, CallOptions {
   /** Cron with optional leading seconds, a nickname such as `@daily`, or `@every 5m`. */
@@ -53,21 +54,9 @@ type Options = ScheduleOptions & { job?: string | undefined; payload?: unknown }
 const TIMING_OPTIONS = ["schedule", "timezone", "missed", "overlap", "holidays", "businessDay"];
 const OPTIONS = [...TIMING_OPTIONS, "payload", ...RUN_OPTIONS];
 
-/**
- * A schedule that the client has checked.
- * @internal
- */
-export interface Declaration {
-  name: string;
-  path: string;
-  /** Waits for an asynchronous validator, and stores the schedule. */
-  store(send: (request: Request) => Promise<Reply<Wire<"ScheduleView">>>): Promise<Schedule>;
-}
-
 /** @internal */
 export async function putSchedule(http: Http, target: Target, name: string, options: Options): Promise<Schedule> {
-  const declaration = declareSchedule(http.cipher, target, name, options, CALL_OPTIONS);
-  return bounded(options, http.timeoutMs, (scope) => declaration.store((request) => http.send(request, scope)));
+  return storeNow(http, declareSchedule(http.cipher, target, name, options, CALL_OPTIONS), options);
 }
 
 /**
@@ -80,7 +69,7 @@ export function declareSchedule(
   name: string,
   options: Options,
   others: readonly string[],
-): Declaration {
+): Declaration<Schedule> {
   if ((options as { attachments?: unknown } | null)?.attachments !== undefined) {
     throw new ValidationError(
       "a schedule takes no attachments, because a file belongs to one job; put its address in the payload",
@@ -101,12 +90,12 @@ export function declareSchedule(
   const stored = hasPayload ? cipher.encryptPayload("payload", payload) : undefined;
   const body = stored === undefined ? JSON.stringify(fields) : withMember(fields, "payload", stored);
   const validated = handled(Promise.resolve(validateStored(cipher, definition, "payload", payload)));
-  const store: Declaration["store"] = async (send) => {
+  const store: Declaration<Schedule>["store"] = async (send) => {
     await validated;
-    const reply = await send({ method: "PUT", path, body, headers: bareNamesHeader(givenQueue) });
+    const reply = await send<Wire<"ScheduleView">>({ method: "PUT", path, body, headers: bareNamesHeader(givenQueue) });
     return toSchedule(reply.body);
   };
-  return { name, path, store };
+  return { title: `the schedule ${name}`, key: path, store };
 }
 
 /** @internal */

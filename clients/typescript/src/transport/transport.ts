@@ -5,7 +5,7 @@ import type { Signal } from "../runtime/bounds.js";
 import type { Sink, Upload } from "./streaming.js";
 
 export interface Exchange {
-  method: "GET" | "POST" | "PUT" | "DELETE";
+  method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
   path: string;
   body?: string | undefined;
   /** A file as the body. */

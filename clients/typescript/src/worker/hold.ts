@@ -9,11 +9,11 @@ import type { Journal } from "./waits/journal.js";
 
 const MAX_HOLD_MS = 31 * 86_400_000;
 
-/** Holds the limit, and snoozes the job for as long. */
-export async function holdLimit(journal: Journal, time: Time, options: HoldOptions): Promise<never> {
+/** Holds the limit, and snoozes the job for as long. `ofStep` is the limit of the step around the call. */
+export async function holdLimit(journal: Journal, time: Time, options: HoldOptions, ofStep?: string): Promise<never> {
   refuseUnknown(options, ["limit"]);
   const { run } = journal;
-  const limit = options.limit === undefined ? undefined : checkName("limit", options.limit);
+  const limit = options.limit === undefined ? ofStep : checkName("limit", options.limit);
   const end = moment("a hold", time);
   let until = formatMoment(end, journal.nowMs());
   if (Date.parse(until) - journal.nowMs() > MAX_HOLD_MS) throw new ValidationError("a hold lasts at most 31 days");

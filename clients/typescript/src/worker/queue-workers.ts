@@ -3,7 +3,7 @@
 import { ActaError, ApiError, ValidationError } from "../model/errors.js";
 import { messageOf } from "../model/thrown.js";
 import type { Wire } from "../model/wire.js";
-import type { Declaration } from "../producing/schedules.js";
+import type { Declaration } from "../producing/declaration.js";
 import { bounded } from "../runtime/bounds.js";
 import { performance } from "../runtime/timers.js";
 import type { Http } from "../transport/http.js";
@@ -26,7 +26,7 @@ export interface Parts {
   http: Http;
   weights: Weights;
   handlers: Handlers;
-  schedules: Declaration[];
+  declarations: Declaration[];
   lease: string | undefined;
   graceMs: number;
 }
@@ -55,9 +55,9 @@ function isStillUnreadable(attempt: Attempt): boolean {
   return Boolean(outcome?.missingKey) && attempt.count("missing-key") > 0;
 }
 
-/** A refusal comes long after the declaration, so it must say which schedule it is about. */
-function explainRefusal({ name }: Declaration, error: unknown): never {
-  const explain = ({ message }: Error) => `the schedule ${name} could not be stored: ${message}`;
+/** A refusal comes long after the declaration, so it must say what it is about. */
+function explainRefusal({ title }: Declaration, error: unknown): never {
+  const explain = ({ message }: Error) => `${title} could not be stored: ${message}`;
   if (error instanceof ValidationError) throw new ValidationError(explain(error), error.issues);
   if (error instanceof ApiError) throw new ApiError(explain(error), error.status, error.code);
   throw error;
@@ -79,7 +79,7 @@ export class QueueWorkers {
     this.#order = new Order(failureIntervalMs);
     this.#claims = new Claims(link);
     this.#unregistered = new Set(handlers.watched);
-    this.#unstored = new Set(options.schedules);
+    this.#unstored = new Set(options.declarations);
     for (const queue of new Set([...weights.keys(), ...handlers.byQueue.keys()])) {
       if (!handlers.byQueue.has(queue)) continue;
       const terms = { lease, concurrency, names: handlers.names(queue) };
@@ -90,8 +90,8 @@ export class QueueWorkers {
   }
 
   /**
-   * Asks the ledger for the failures that the worker has handlers for, and stores its schedules, unless that is done. It
-   * must precede any claim.
+   * Asks the ledger for the failures that the worker has handlers for, and stores its declarations, unless that is done.
+   * It must precede any claim.
    */
   async register({ retry, scope, headers }: SendOptions): Promise<void> {
     for (const queue of this.#unregistered) {
@@ -100,11 +100,11 @@ export class QueueWorkers {
       await this.link.sendUntraced({ method: "POST", path, body, retry, headers }, scope);
       this.#unregistered.delete(queue);
     }
-    for (const schedule of this.#unstored) {
-      await schedule
+    for (const declaration of this.#unstored) {
+      await declaration
         .store((request) => this.link.sendUntraced({ ...request, retry }, scope))
-        .catch((error: unknown) => explainRefusal(schedule, error));
-      this.#unstored.delete(schedule);
+        .catch((error: unknown) => explainRefusal(declaration, error));
+      this.#unstored.delete(declaration);
     }
   }
 

@@ -163,7 +163,7 @@ class RunningJob implements ActiveJob {
     return this.#step("step", name, () => {
       checkStepName(name);
       if (typeof work !== "function") throw new ValidationError("a step needs a function, as in () => charge(card)");
-      refuseUnknown(options, ["connection", "maxAttempts", "backoff", "timeout", "errors"]);
+      refuseUnknown(options, ["connection", "maxAttempts", "backoff", "timeout", "errors", "limit", "cost"]);
       const [{ steps }, policy] = [this.#durable, policyOf(options)];
       // A connection that is undefined by mistake must not make a plain step.
       if (!("connection" in options)) return steps.plain(name, work, policy);
@@ -179,8 +179,9 @@ class RunningJob implements ActiveJob {
   }
 
   holdLimit(until: Time, options: HoldOptions = {}): Promise<never> {
+    const ofStep = this.#madeDurable?.tries.limitAround();
     return this.#run.track(() =>
-      holdLimit(this.#journal, until, options).catch((error) => this.#run.refuseCall(error)),
+      holdLimit(this.#journal, until, options, ofStep).catch((error) => this.#run.refuseCall(error)),
     );
   }
 

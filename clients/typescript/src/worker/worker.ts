@@ -7,7 +7,10 @@ import { ActaError, checkObject, refuseUnknown, ValidationError } from "../model
 import { bareNamesHeader, checkFlag, checkInteger, checkLabel } from "../model/names.js";
 import { type Duration, limitMs, milliseconds, span } from "../model/time.js";
 import { markPrograms } from "../private-server/mark.js";
-import { type Declaration, declareSchedule, type ScheduleOptions } from "../producing/schedules.js";
+import type { Declaration } from "../producing/declaration.js";
+import { declareLimit, type LimitOptions } from "../producing/limits.js";
+import { declareSchedule, type ScheduleOptions } from "../producing/schedules.js";
+import { declareSettings, type QueueSettings } from "../producing/settings.js";
 import { type CallOptions, checkSignal, onAbort } from "../runtime/bounds.js";
 import { brand } from "../runtime/copies.js";
 import { program } from "../runtime/program.js";
@@ -94,7 +97,9 @@ export interface WorkerRunOptions {
 
 /** A declaration makes no request, so it has no `timeout` or `signal`. */
 type Timetable = Omit<ScheduleOptions, keyof CallOptions>;
-type NamedSchedule = Timetable & { queue?: string | undefined; job?: string | undefined; payload?: unknown };
+/** By default a declaration is for the worker's queue, if it has only one. */
+type InQueue = { queue?: string | undefined };
+type NamedSchedule = Timetable & InQueue & { job?: string | undefined; payload?: unknown };
 
 const GRACE_MS = 25_000;
 const MAX_CLAIMED = 10_000;
@@ -120,8 +125,10 @@ export class Worker {
   readonly #isolation: CheckedIsolation | undefined;
   readonly #health: ProbeAddress | undefined;
   readonly #handlers: Handlers;
-  /** By their paths. */
-  readonly #schedules = new Map<string, Declaration>();
+  /** By their keys. */
+  readonly #declarations = new Map<string, Declaration>();
+  /** All that has been declared for each queue. */
+  readonly #settings = new Map<string, QueueSettings>();
   #current: { pool: Pool; ended: Promise<unknown> } | undefined;
 
   /** @internal */
@@ -226,7 +233,30 @@ export class Worker {
       typeof subject === "string"
         ? this.#declareNamed(subject, second as NamedSchedule)
         : declareSchedule(this.#http.cipher, targetOf(subject), second as string, third as Timetable, []);
-    this.#schedules.set(declaration.path, declaration);
+    return this.#declare(declaration);
+  }
+
+  /**
+   * Declares a limit as `Queue.setLimit` does, but makes no request. It is stored like a {@link schedule}, and needs the
+   * right `operate`. A worker of several queues needs the option `queue`.
+   */
+  limit(name: string, options: LimitOptions & InQueue): this {
+    if (this.#current) throw new ActaError("the worker is running; declare limits before run()");
+    checkObject(options, "the options of limit(name, options)");
+    const { queue, ...own } = options;
+    return this.#declare(declareLimit(this.#http.logger, this.#targetFor(`the limit ${name}`, queue), name, own));
+  }
+
+  /** The same for `Queue.configure`. Each start of the worker stores these settings again, and leaves the others. */
+  configure(settings: QueueSettings & InQueue): this {
+    if (this.#current) throw new ActaError("the worker is running; declare settings before run()");
+    checkObject(settings, "the settings");
+    const { queue, ...own } = settings;
+    const target = this.#targetFor("the settings", queue);
+    const given = Object.entries(own).filter(([, value]) => value !== undefined);
+    const all = { ...this.#settings.get(target.queue), ...Object.fromEntries(given) };
+    this.#declare(declareSettings(this.#http.logger, target, all));
+    this.#settings.set(target.queue, all);
     return this;
   }
 
@@ -306,7 +336,7 @@ export class Worker {
       http: this.#http,
       weights: this.#weights,
       handlers: this.#handlers,
-      schedules: [...this.#schedules.values()],
+      declarations: [...this.#declarations.values()],
       lease: this.#lease,
       graceMs: this.#graceMs,
     };
@@ -328,10 +358,20 @@ export class Worker {
 
   #declareNamed(name: string, options: NamedSchedule): Declaration {
     checkObject(options, "the options of schedule(name, options)");
-    if (options.queue === undefined && this.queues.length > 1)
-      throw new ValidationError(`the worker has several queues, so give the schedule ${name} the option queue`);
-    const target = options.queue === undefined ? (this.#targets[0] as Target) : targetNamed(options.queue);
+    const target = this.#targetFor(`the schedule ${name}`, options.queue);
     return declareSchedule(this.#http.cipher, target, name, options, ["queue"]);
+  }
+
+  #declare(declaration: Declaration): this {
+    this.#declarations.set(declaration.key, declaration);
+    return this;
+  }
+
+  #targetFor(what: string, queue: string | undefined): Target {
+    if (queue !== undefined) return targetNamed(queue);
+    if (this.queues.length > 1)
+      throw new ValidationError(`the worker has several queues, so give ${what} the option queue`);
+    return this.#targets[0] as Target;
   }
 
   async #runPool(pool: Pool, link: Link, standby: Standby): Promise<void> {

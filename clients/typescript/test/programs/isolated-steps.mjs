@@ -1,4 +1,4 @@
-// An isolated worker whose steps fail, crash, hang and are cancelled.
+// An isolated worker whose steps fail, crash, hang, are cancelled and wait for a limit.
 
 import { writeSync } from "node:fs";
 import { Client } from "acta-client";
@@ -18,5 +18,8 @@ worker.handle("count", (job) => {
 worker.handle("crash", (job) => job.step("render", () => process.exit(3)));
 worker.handle("hang", (job) => job.step("render", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)));
 worker.handle("cancel", (job) => job.step("cancel", () => client.cancel(job)).catch(() => "caught"));
+worker.limit("model", { rate: "1/1h", stepsOnly: true }).handle("paced", async (job) => {
+  for (const turn of [1, 2]) await job.step("llm", () => turn, { limit: "model" });
+});
 
 await worker.run({ untilIdle: true });

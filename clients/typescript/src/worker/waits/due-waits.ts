@@ -168,6 +168,9 @@ export class DueWaits {
   async #poll(wait: Watched): Promise<Wire<"WaitAnswer"> | undefined> {
     const answer = await wait.poll();
     wait.askedAtMs = this.journal.nowMs();
-    return answer.pending ? undefined : answer;
+    if (!answer.pending) return answer;
+    // A step's turn under a limit may have been postponed.
+    wait.pending = { ...wait.pending, until: answer.pending.until };
+    return undefined;
   }
 }

@@ -29,9 +29,10 @@ export class Steps {
   /** Calls `work` and saves its value, unless this call has a saved outcome. */
   plain(name: string, work: Work, policy: Policy): Promise<unknown> {
     const { journal } = this;
-    const tryOnce = (call: StepCall) => {
+    const tryOnce = async (call: StepCall) => {
+      if (policy.limit) await this.tries.takeUnits(call, policy.limit, policy.cost);
       const startedAt = formatMoment(0, journal.nowMs());
-      return this.#callAndSave(
+      return await this.#callAndSave(
         call,
         () => this.tries.call(call, work, policy, false),
         async (stored) => {
@@ -92,6 +93,9 @@ export class Steps {
       return journal.decrypt(call.id, decode(saved));
     };
     try {
+      // A step that is saved already is replayed, which takes no units.
+      if (policy.limit && !(await record.exists().catch(refused)))
+        await this.tries.takeUnits(call, policy.limit, policy.cost);
       const step = { attempt: run.attempt, id: call.id, name: call.name, session: await record.session() };
       const value = await withSavepoint(database, step, replayOrCall);
       transactions.expectCommit(call, transaction);

@@ -1,10 +1,11 @@
-// Calls a step's function: with a timeout for each try, and again after a failure.
+// Calls a step's function: under its limit, with a timeout for each try, and again after a failure.
 
 import { checkOptions } from "../../items/items.js";
 import type { StepContext, StepOptions } from "../../model/active-job.js";
 import { ValidationError } from "../../model/errors.js";
 import { BusinessError, StepTimeoutError } from "../../model/failures.js";
 import { clip } from "../../model/json.js";
+import { checkName } from "../../model/names.js";
 import { messageOf } from "../../model/thrown.js";
 import { milliseconds, startTimer } from "../../model/time.js";
 import type { Wire } from "../../model/wire.js";
@@ -15,14 +16,15 @@ import { CallError, type Calls, type StepCall } from "./calls.js";
 import type { DueWaits } from "./due-waits.js";
 import type { Journal } from "./journal.js";
 import { checkErrorClasses, type ErrorClass, retryAfterOf } from "./saved-error.js";
-import { asStepOf } from "./step-context.js";
+import { asStepOf, stepsOf } from "./step-context.js";
 import type { StepFailures } from "./step-failures.js";
 import { describeStep } from "./step-names.js";
 
 export type Work = (context: StepContext) => unknown;
 
 /** A step's checked options. */
-export interface Policy extends Pick<Wire<"NewItem">, "maxAttempts" | "backoff"> {
+export interface Policy extends Pick<Wire<"NewItem">, "maxAttempts" | "backoff" | "cost"> {
+  limit: string | undefined;
   timeoutMs: number;
   errors: readonly ErrorClass[];
 }
@@ -32,16 +34,20 @@ type FailedTry = Extract<Wire<"WaitQuestion">, { kind: "retry" }>;
 const MAX_MESSAGE_BYTES = 1000;
 
 export function policyOf(options: StepOptions): Policy {
-  const { maxAttempts, backoff } = checkOptions("", "", ["maxAttempts", "backoff"], options);
+  const { maxAttempts, backoff, cost } = checkOptions("", "", ["maxAttempts", "backoff", "cost"], options);
   if (backoff && !maxAttempts) throw new ValidationError("a step's backoff needs maxAttempts");
+  const limit = options.limit === undefined ? undefined : checkName("a step's limit", options.limit);
+  if (cost && !limit) throw new ValidationError("a step's cost needs a limit to take it from");
   const { timeout = Infinity, errors } = options;
   const timeoutMs = timeout === Infinity ? timeout : milliseconds("timeout", timeout, 1);
-  return { maxAttempts, backoff, timeoutMs, errors: checkErrorClasses(errors) };
+  return { maxAttempts, backoff, limit, cost, timeoutMs, errors: checkErrorClasses(errors) };
 }
 
 export class Tries {
   /** The steps whose functions are running, in the order of their start. Those with a timeout have their own signal. */
   readonly #running = new Map<string, AbortSignal | undefined>();
+  /** The limits from which steps have taken units. */
+  readonly #limits = new Map<string, string>();
 
   constructor(
     private readonly journal: Journal,
@@ -83,6 +89,23 @@ export class Tries {
         if (raised && hasEnded && call.within.length === 0) throw new CallError(error, "void");
       }
     }
+  }
+
+  /** Returns once the limit lets the step's next try begin. */
+  async takeUnits(call: StepCall, limit: string, cost: Policy["cost"]): Promise<void> {
+    const ask = async () => {
+      const answer = await this.journal.ask(() => ({ kind: "limit", step: call.id, limit, cost }));
+      return answer.refused ? this.journal.run.failForGood("step-limit", answer.refused, call.id) : answer;
+    };
+    await this.#pause(call, await ask(), ask);
+    this.#limits.set(call.id, limit);
+  }
+
+  /** The limit of the innermost step around the calling code that has one. */
+  limitAround(): string | undefined {
+    return stepsOf(this.journal.run.attempt)
+      .map((id) => this.#limits.get(id))
+      .findLast(Boolean);
   }
 
   /** Makes one try. With `mustEnd`, a timeout is thrown only when the function has ended. */
