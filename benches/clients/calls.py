@@ -21,12 +21,19 @@ NUMBERS = itertools.count()
 Call = tuple[str, Callable[[], object]]
 
 
+def old_job(number: int) -> acta.NewItem:
+    """Each customer has 50 jobs, and each region half of all."""
+    metadata = {"customer": f"c{number // 50}", "region": f"r{number // 50 % 2}"}
+    return {"name": "done" if number % 2 else "left", "key": f"old-{number}", "payload": number, "metadata": metadata}
+
+
 def fill(client: acta.Client, jobs: int) -> None:
-    """Add jobs with keys, half of which succeed, and a schedule and a queue for each 500 of them."""
+    """Add jobs with keys and metadata, half of which succeed, and a schedule and a queue for each 500 of them."""
     queue = client.queue(QUEUE)
     for start in range(0, jobs, 10_000):
         numbers = range(start, min(start + 10_000, jobs))
-        queue.enqueue_many({"name": "done" if n % 2 else "left", "key": f"old-{n}", "payload": n} for n in numbers)
+        queue.enqueue_many(map(old_job, numbers))
+    queue.set_limit("model", rate="1000/1s", burst=1000, steps_only=True)
     worker = acta.Worker(queue, concurrency=24, prefetch=500)
     worker.handler("done")(lambda item: item.payload)
     worker.run(wait=0)
@@ -42,6 +49,18 @@ def calls(client: acta.Client, file: Path) -> Iterator[Call]:
     yield "find by key", lambda: list(queue.find(key=key))
     yield "find the failed jobs", lambda: list(queue.find(status="failed"))
     yield "find, first page", lambda: next(queue.find(status="succeeded"))
+    customer = {"customer": "c0"}
+    yield "find 20 by metadata", lambda: queue.find(metadata=customer, limit=20)
+    cursor = queue.find(metadata=customer, limit=20).cursor
+    yield "find the next 20", lambda: queue.find(metadata=customer, limit=20, cursor=cursor)
+    yield "find 20 by two entries", lambda: queue.find(metadata=customer | {"region": "r0"}, limit=20)
+    yield "find 20 by statuses", lambda: queue.find(metadata=customer, status=["ready", "running"], limit=20)
+    yield (
+        "find none by statuses",
+        lambda: queue.find(metadata={"region": "r0"}, status=["waiting", "running"], limit=20),
+    )
+    yield "set_limit, unchanged", lambda: queue.set_limit("model", rate="1000/1s", burst=1000, steps_only=True)
+    yield "configure, unchanged", lambda: queue.configure(retention="30d")
     items, taken = queue.items(names=["timed"]), []
     yield "items, the first", lambda: taken.append(next(items))
     (item,) = taken
@@ -50,6 +69,8 @@ def calls(client: acta.Client, file: Path) -> Iterator[Call]:
     yield "log", lambda: item.log("a line")
     yield "logs", lambda: client.logs(item.id)
     yield "step", lambda: item.step("one", lambda: 1)
+    yield "step with a limit", lambda: item.step("two", lambda: 2, limit="model")
+    yield "steps", lambda: client.steps(item.id)
     yield "attach", lambda: item.attach(file)
     yield "attachments", lambda: client.attachments(item.id)
     yield "read_attachment", lambda: client.read_attachment(item.id, file.name)
@@ -63,6 +84,9 @@ def calls(client: acta.Client, file: Path) -> Iterator[Call]:
     items.close()
     yield "result", lambda: client.result(item.id)
     yield "result by key", lambda: client.result(key, queue=queue)
+    yield "fork, dry run", lambda: client.fork(item.id, from_step="two", dry_run=True)
+    yield "fork", lambda: taken.append(client.fork(item.id, from_step="two"))
+    client.cancel(taken[-1].id)  # The next round would claim it.
     other = queue.enqueue(name="left").id
     yield "cancel", lambda: client.cancel(other)
     yield "restart", lambda: client.restart(other)

@@ -55,6 +55,12 @@ USES = {
     "find": lambda client, name, _: list(client.queue(name).find()),
     "schedule": lambda client, name, _: client.queue(name).schedule("daily", "0 0 * * *"),
     "unschedule": lambda client, name, _: client.queue(name).unschedule("daily"),
+    "find a page": lambda client, name, _: client.queue(name).find(limit=1),
+    "configure": lambda client, name, _: client.queue(name).configure(max_attempts=2),
+    "set_limit": lambda client, name, _: client.queue(name).set_limit("api", rate="1/1s"),
+    "shared limit": lambda client, name, _: client.queue(f"plain/{name}").set_limit(
+        "api", rate="1/1s", shared_with=[name]
+    ),
     "loop": lambda client, name, _: list(client.queue(name).items()),
     "worker": lambda client, name, _: run_worker(client.queue(name)),
     "worker on two queues": lambda client, name, _: run_worker([client.queue(f"plain/{name}"), client.queue(name)]),

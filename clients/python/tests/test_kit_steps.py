@@ -52,6 +52,19 @@ def test_a_step_is_saved_only_if_its_transaction_commits(kit, shop):
     assert (shop.writes, shop.calls) == (["charge"] * 2, [*["charge"] * 3, "fails"])
 
 
+@pytest.mark.parametrize(("place", "driver"), [("postgres", "asyncpg"), ("sqlite", "dbapi")])
+def test_a_step_waits_for_its_limit(kit, shop):
+    async def scenario(item):
+        for _ in range(2):
+            async with shop.transaction() as connection:
+                await shop.step(item, connection, "charge", limit="api")
+        return item.fence
+
+    acta.Client(kit.url).queue("plain/orders").set_limit("api", rate="1/1h", steps_only=True)
+    job = finish(kit, shop, scenario)
+    assert (job.output, shop.calls, shop.writes) == (2, ["charge"] * 2, ["charge"] * 2)
+
+
 @pytest.mark.parametrize(("place", "driver"), PLACES)
 @pytest.mark.parametrize("names", [["pay", "pay", "pay"], ["card", "invoice"]])
 def test_a_handler_that_goes_on_after_a_rollback_fails_for_good(kit, shop, names):

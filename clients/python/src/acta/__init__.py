@@ -26,12 +26,24 @@ from ._model.errors import (
     Undecryptable,
     UnsavableResult,
 )
-from ._model.job import Added, Failure, Job, Staged
+from ._model.job import Added, Failure, Forked, ForkOrigin, Job, JobPage, Staged
 from ._model.remainder import Remainder
 from ._model.stream import StreamEvent
 from ._model.wire import FOREVER
-from ._model.workflow import ChildCounts, Graph, GraphEdge, GraphNode, JobResult, LinkStatus, Retried, Signal, Spawned
+from ._model.workflow import (
+    ChildCounts,
+    Graph,
+    GraphEdge,
+    GraphNode,
+    JobResult,
+    LinkStatus,
+    Retried,
+    Signal,
+    Spawned,
+    Step,
+)
 from ._producing.schedule import Schedule, ScheduleOptions
+from ._producing.settings import LimitOptions, QueueSettings
 from ._version import __version__
 from ._worker.async_item import AsyncChildren, AsyncItem
 from ._worker.isolation.isolated import Isolation
@@ -60,6 +72,8 @@ __all__ = [
     "Client",
     "Encryption",
     "Failure",
+    "ForkOrigin",
+    "Forked",
     "Graph",
     "GraphEdge",
     "GraphNode",
@@ -68,14 +82,17 @@ __all__ = [
     "ItemOptions",
     "Job",
     "JobFailed",
+    "JobPage",
     "JobResult",
     "LeaseLost",
+    "LimitOptions",
     "LinkStatus",
     "Middleware",
     "MissingKey",
     "NewItem",
     "Queue",
     "QueueFull",
+    "QueueSettings",
     "Remainder",
     "Retried",
     "Schedule",
@@ -83,6 +100,7 @@ __all__ = [
     "Signal",
     "Spawned",
     "Staged",
+    "Step",
     "StepTimedOut",
     "StreamEvent",
     "SystemException",

@@ -104,7 +104,7 @@ class Server:
         """Runs these workers' handlers in the caller's thread, and skips time.
 
         A handler's exception is recorded and then raised. Without `raise_errors` the job goes on to its retries.
-        A step's short back-off takes no time.
+        A step's short back-off takes no time, and neither does a short wait for its limit.
         """
         return Driver(self._client, workers, self._has_clock, raise_errors)
 

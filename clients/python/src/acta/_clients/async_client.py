@@ -1,25 +1,27 @@
 """The client for asyncio programs."""
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Coroutine, Iterable, Mapping
 from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, overload
 
 from typing_extensions import Self, Unpack
 
 from .._attachments.attachment import Attachment, FilePath, Writable
 from .._attachments.download import Downloads
 from .._items.options import ItemOptions, NewItem
-from .._model.job import Added, Job, Staged
+from .._model.job import Added, Forked, Job, JobPage, Staged
 from .._model.stream import StreamEvent
 from .._model.wire import FOREVER, Duration
-from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried, Signal
-from .._producing import keys, operations
+from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried, Signal, Step
+from .._producing import finding, keys, operations
 from .._producing import schedule as _schedule
+from .._producing.finding import Selection
 from .._producing.following import Follower
 from .._producing.keys import Target
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Declaration, Schedule, ScheduleOptions
+from .._producing.settings import LimitDeclaration, LimitOptions, QueueSettings, SettingsDeclaration
 from .._producing.streams import StreamReader
 from .client import BaseClient
 
@@ -50,21 +52,29 @@ class AsyncQueue(BaseQueue):
         """Send a signal to a job of this queue when that transaction commits, as `Queue.signal_in` does."""
         await self._stage_signal(connection, job_id, name, payload, is_async=True)
 
+    @overload
+    def find(self, *, limit: None = None, **selection: Unpack[Selection]) -> AsyncIterator[Job]: ...
+    @overload
+    def find(self, *, limit: int, **selection: Unpack[Selection]) -> Coroutine[Any, Any, JobPage]: ...
     def find(
         self,
         *,
-        status: str | None = None,
+        status: str | Iterable[str] | None = None,
         key: str | None = None,
         lane: str | None = None,
         name: str | None = None,
         since: datetime | Duration | None = None,
         until: datetime | Duration | None = None,
-    ) -> AsyncIterator[Job]:
-        """List matching jobs, newest first, without claiming them. Durations count back from now."""
-        return self._http.iterate_async(
-            operations.find(
-                self._cipher, self._path, status=status, key=key, lane=lane, name=name, since=since, until=until
-            )
+        metadata: Mapping[str, str] | None = None,
+        children: bool = True,
+        limit: int | None = None,
+        cursor: str | None = None,
+    ) -> AsyncIterator[Job] | Coroutine[Any, Any, JobPage]:
+        """List matching jobs with `async for`, as `Queue.find` does. With `limit`, await it for one page."""
+        selection = {"key": key, "lane": lane, "name": name, "since": since, "until": until}
+        listing = finding.find(self._cipher, self._path, status, metadata, children, cursor, **selection)
+        return (
+            self._http.iterate_async(listing) if limit is None else self._http.run_async(finding.page(listing, limit))
         )
 
     async def schedule(
@@ -77,6 +87,14 @@ class AsyncQueue(BaseQueue):
     async def unschedule(self, name: str) -> None:
         """Remove that schedule, if it exists."""
         await self._http.run_async(_schedule.remove(self._path, name))
+
+    async def set_limit(self, name: str, **options: Unpack[LimitOptions]) -> None:
+        """Add a limit, or replace the one of that name."""
+        await self._http.run_async(LimitDeclaration(self._path, name, options).store())
+
+    async def configure(self, **settings: Unpack[QueueSettings]) -> None:
+        """Change these settings and no others."""
+        await self._http.run_async(SettingsDeclaration(self._path, settings).store())
 
 
 class AsyncClient(BaseClient):
@@ -168,6 +186,27 @@ class AsyncClient(BaseClient):
     ) -> list[str]:
         """Run a failed or cancelled job again, as `Client.restart` does. Returns the steps that will run again."""
         return await self._http.run_async(operations.restart(job_id, keep_steps, from_step, reason))
+
+    async def steps(self, job_id: str, *, queue: str | BaseQueue | None = None) -> list[Step]:
+        """List a job's steps, spawns and waits in order, as `Client.steps` does."""
+        return await self._http.run_async(keys.steps(self._cipher, Target(job_id, queue)))
+
+    async def fork(
+        self,
+        job_id: str,
+        *,
+        from_step: str,
+        payload: Any = ...,
+        idempotency_key: str | None = None,
+        dry_run: bool = False,
+        reason: str | None = None,
+        queue: str | BaseQueue | None = None,
+    ) -> Forked:
+        """Add a job that runs this one again from a step, as `Client.fork` does."""
+        choice = {"from_step": from_step, "dry_run": dry_run, "reason": reason}
+        return await self._http.run_async(
+            keys.fork(self._cipher, Target(job_id, queue), payload, idempotency_key, **choice)
+        )
 
     async def signal(
         self,

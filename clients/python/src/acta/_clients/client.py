@@ -9,10 +9,10 @@ from typing_extensions import Self
 from .._attachments.attachment import Attachment, FilePath, Writable
 from .._attachments.download import Downloads
 from .._hooks.middleware import Middleware, chain_of_client
-from .._model.job import Job
+from .._model.job import Forked, Job
 from .._model.stream import StreamEvent
 from .._model.wire import FOREVER, Duration, seconds
-from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried, Signal
+from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried, Signal, Step
 from .._producing import keys, operations
 from .._producing import schedule as _schedule
 from .._producing.following import Follower
@@ -78,9 +78,10 @@ class BaseClient:
         - `consume` allows loops, workers and Robocorp inputs, with steps, waits and files. It also allows reading the
           jobs that this token claimed last, with their logs, files, children and dependencies.
         - `follow` allows `job`, `result`, `follow` and `stream` for the jobs that this token added.
-        - `read` allows all reading, including `find`, `graph` and `schedules`.
+        - `read` allows all reading, including `find`, `steps`, `graph` and `schedules`.
         - `signal` allows `signal`.
-        - `operate` allows `cancel`, `restart` and `retry`.
+        - `operate` allows `cancel`, `restart`, `retry`, and setting a queue's limits and settings. With `read` and
+          `add`, it allows `fork`.
         """
         relaying = Relay(relay, outbox or USUAL_TABLE)
         endpoint = Endpoint(url, token, relaying.outboxes)
@@ -217,6 +218,36 @@ class Client(BaseClient):
         of the saved steps that will run again.
         """
         return self._http.run(operations.restart(job_id, keep_steps, from_step, reason))
+
+    def steps(self, job_id: str, *, queue: str | BaseQueue | None = None) -> list[Step]:
+        """List a job's steps, spawns and waits, in the order in which they were first saved.
+
+        `job_id` may be the job's key, as in `result`. A value whose key the client lacks stays encrypted.
+        """
+        return self._http.run(keys.steps(self._cipher, Target(job_id, queue)))
+
+    def fork(
+        self,
+        job_id: str,
+        *,
+        from_step: str,
+        payload: Any = ...,
+        idempotency_key: str | None = None,
+        dry_run: bool = False,
+        reason: str | None = None,
+        queue: str | BaseQueue | None = None,
+    ) -> Forked:
+        """Add a job that runs this one again from a step. The original may be in any state, and is not changed.
+
+        `from_step` is a name from `steps`. The fork has the saved steps and the events from before it, and the
+        original's options, metadata and input files, but not its keys. It has the original's payload unless you pass
+        one, which is encrypted but passes no other middleware. A task's payload is the dict of its arguments.
+
+        `dry_run` only says what would run again. A network retry adds no second fork. Pass an `idempotency_key` to make
+        repeating the whole call safe too. `job_id` may be the job's key, as in `result`.
+        """
+        choice = {"from_step": from_step, "dry_run": dry_run, "reason": reason}
+        return self._http.run(keys.fork(self._cipher, Target(job_id, queue), payload, idempotency_key, **choice))
 
     def signal(
         self,

@@ -1,21 +1,23 @@
 """Adding, listing and processing the items of one queue."""
 
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import closing
 from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, overload
 
 from typing_extensions import Unpack
 
 from .._items.options import ItemOptions, NewItem
 from .._model.errors import ActaError
-from .._model.job import Added, Job, Staged
+from .._model.job import Added, Job, JobPage, Staged
 from .._model.wire import Duration, seconds
-from .._producing import operations
+from .._producing import finding
 from .._producing import schedule as _schedule
+from .._producing.finding import Selection
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Declaration, Schedule, ScheduleOptions
+from .._producing.settings import LimitDeclaration, LimitOptions, QueueSettings, SettingsDeclaration
 from .._runtime.stages import complete
 from .._worker.intake import Intake
 from .._worker.item import Item
@@ -80,25 +82,35 @@ class Queue(BaseQueue):
         """
         complete(self._stage_signal(connection, job_id, name, payload, is_async=False))
 
+    @overload
+    def find(self, *, limit: None = None, **selection: Unpack[Selection]) -> Iterator[Job]: ...
+    @overload
+    def find(self, *, limit: int, **selection: Unpack[Selection]) -> JobPage: ...
     def find(
         self,
         *,
-        status: str | None = None,
+        status: str | Iterable[str] | None = None,
         key: str | None = None,
         lane: str | None = None,
         name: str | None = None,
         since: datetime | Duration | None = None,
         until: datetime | Duration | None = None,
-    ) -> Iterator[Job]:
+        metadata: Mapping[str, str] | None = None,
+        children: bool = True,
+        limit: int | None = None,
+        cursor: str | None = None,
+    ) -> Iterator[Job] | JobPage:
         """List matching jobs, newest first, without claiming them. Durations count back from now.
 
-        The queue must exist. An empty text matches nothing.
+        A job must have one of the statuses, and all the entries of `metadata`. `children=False` leaves out spawned
+        jobs. An empty text or list of statuses matches nothing, and neither does a queue that does not exist yet.
+
+        With `limit`, it returns one page of up to that many jobs, and at most 1,000. For the next, pass its `cursor`
+        with the same filters. A page may be short without being the last.
         """
-        return self._http.iterate(
-            operations.find(
-                self._cipher, self._path, status=status, key=key, lane=lane, name=name, since=since, until=until
-            )
-        )
+        selection = {"key": key, "lane": lane, "name": name, "since": since, "until": until}
+        listing = finding.find(self._cipher, self._path, status, metadata, children, cursor, **selection)
+        return self._http.iterate(listing) if limit is None else self._http.run(finding.page(listing, limit))
 
     def schedule(
         self, name: str, expression: str, item: NewItem | None = None, **options: Unpack[ScheduleOptions]
@@ -114,6 +126,17 @@ class Queue(BaseQueue):
     def unschedule(self, name: str) -> None:
         """Remove that schedule, if it exists."""
         self._http.run(_schedule.remove(self._path, name))
+
+    def set_limit(self, name: str, **options: Unpack[LimitOptions]) -> None:
+        """Add a limit, or replace the one of that name. It also applies to the jobs that are already queued.
+
+        At an application's start, use `Worker.limit`, which does not wait for the ledger.
+        """
+        self._http.run(LimitDeclaration(self._path, name, options).store())
+
+    def configure(self, **settings: Unpack[QueueSettings]) -> None:
+        """Change these settings and no others. At an application's start, use `Worker.configure`."""
+        self._http.run(SettingsDeclaration(self._path, settings).store())
 
     def items(
         self,

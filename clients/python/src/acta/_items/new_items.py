@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, cast
 
 from .._attachments.source import list_files
-from .._model.job import Added, Job, Staged
+from .._model.job import Added, Forked, Job, Staged
 from .._model.wire import fields
 from .._runtime.logger import logger
 from .options import NewItem
@@ -37,9 +37,9 @@ def encode_items(items: Iterable[NewItem]) -> list[dict[str, Any]]:
         _check_shape(index, item)
         encoded = fields(item)
         if metadata := encoded.pop("metadata", None):
-            encoded["metadata"] = _checked_metadata(f"items[{index}].metadata", metadata)
-        if type(cost := encoded.get("cost", 1)) is not int or not 1 <= cost <= _MAX_COST:
-            raise ValueError(f"items[{index}].cost must be an integer from 1 to {_MAX_COST}, not {cost!r}")
+            encoded["metadata"] = checked_metadata(f"items[{index}].metadata", metadata)
+        if "cost" in encoded:
+            checked_cost(f"items[{index}].cost", encoded["cost"])
         if encoded.get("whileLive") and not ("dedupKey" in encoded or ("key" in encoded and encoded.get("unique"))):
             raise ValueError(f"items[{index}] has while_live, so it needs a dedup_key, or a key and unique")
         if not isinstance(typed := encoded.pop("typed", False), bool):
@@ -63,7 +63,15 @@ def _check_shape(index: int, item: object) -> None:
         raise TypeError(f"items[{index}].metadata must be a dict of strings, not a {type(metadata).__name__}")
 
 
-def _checked_metadata(place: str, metadata: Mapping[Any, Any]) -> dict[str, str]:
+def checked_cost(place: str, cost: object) -> int:
+    if type(cost) is not int or not 1 <= cost <= _MAX_COST:
+        raise ValueError(f"{place} must be an integer from 1 to {_MAX_COST}, not {cost!r}")
+    return cost
+
+
+def checked_metadata(place: str, metadata: Mapping[Any, Any]) -> dict[str, str]:
+    if not isinstance(metadata, Mapping):
+        raise TypeError(f"{place} must be a dict of strings, not a {type(metadata).__name__}")
     if len(metadata) > _MAX_METADATA_ENTRIES:
         raise ValueError(f"{place} has {len(metadata)} entries; up to {_MAX_METADATA_ENTRIES} are allowed")
     for key, value in metadata.items():
@@ -83,8 +91,10 @@ def _dependency_names(index: int, after: object) -> list[str]:
         after = [after]
     names = []
     for dependency in after:
-        if not isinstance(dependency, str | Added | Staged | Job):
+        if not isinstance(dependency, str | Added | Forked | Staged | Job):
             raise TypeError(f"items[{index}] has {dependency!r} in 'after'; use ids, refs, jobs or results of enqueue")
+        if isinstance(dependency, Forked) and dependency.id is None:
+            raise ValueError(f"items[{index}] cannot run after the dry run of a fork, which has added no job")
         if (name := dependency if isinstance(dependency, str) else dependency.id) is None:
             raise ValueError(
                 f"items[{index}] cannot run after an item in an outbox, which has no id until it is delivered; "

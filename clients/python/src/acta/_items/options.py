@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any, Literal, TypedDict
 
 from .._attachments.attachment import Files
-from .._model.job import Added, Job, Staged
+from .._model.job import Added, Forked, Job, Staged
 from .._model.wire import NAME_RULE, Duration, is_name, to_seconds
 
 
@@ -33,9 +33,9 @@ class ItemOptions(TypedDict, total=False):
     - `typed` says that your own type has accepted the payload, so a worker that refuses it leaves it for a newer one.
       Tasks set it.
 
-    `after` takes one or more ids, jobs, results of `enqueue`, or the `ref` of earlier items in the same `enqueue_many`
-    or `spawn`. It also takes a result of `enqueue_in`, and raises `ValueError` if that went to an outbox. Pass that
-    result itself, because its `id` may be `None`, which means no dependency.
+    `after` takes one or more ids, jobs, results of `enqueue` or `fork`, or the `ref` of earlier items in the same
+    `enqueue_many` or `spawn`. It also takes a result of `enqueue_in`, and raises `ValueError` if that went to an
+    outbox. Pass that result itself, because its `id` may be `None`, which means no dependency.
 
     `attachments` takes paths, or names with their content as a dict or as pairs. Content is `bytes`, a `Path` or a
     binary file object, which is read from its current position. One that cannot seek is first copied to a temporary
@@ -61,7 +61,7 @@ class ItemOptions(TypedDict, total=False):
     retryable: bool
     backoff: Literal["none"] | Duration | Mapping[Literal["initial", "max"], Duration]
     traceparent: str | None
-    after: str | Added | Staged | Job | Iterable[str | Added | Staged | Job] | None
+    after: str | Added | Forked | Staged | Job | Iterable[str | Added | Forked | Staged | Job] | None
     always: bool
     ref: str | None
     attachments: Files | None

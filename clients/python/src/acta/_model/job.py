@@ -1,5 +1,6 @@
 """The data that requests and responses carry."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal
@@ -40,6 +41,28 @@ class Staged:
     id: str | None
     created: bool | None
     payload_differs: bool = False
+
+
+@dataclass(frozen=True)
+class Forked:
+    """The result of `Client.fork`. A dry run has `None` for the `id`.
+
+    `created` is false for a dry run, and when the `idempotency_key` has been used before. `repeats` names the steps and
+    spawns whose work the fork does again, and the waits that need their signal again.
+    """
+
+    # Not `str | None`, which every caller would have to rule out.
+    id: str | Any
+    created: bool
+    repeats: list[str]
+
+
+@dataclass(frozen=True)
+class ForkOrigin:
+    """The job from which another was forked, and the first step that the fork runs itself."""
+
+    id: str
+    step: str
 
 
 @dataclass(frozen=True)
@@ -114,6 +137,17 @@ class Job:
         return parse_failure(self.raw)
 
     @property
+    def fork_of(self) -> ForkOrigin | None:
+        """Where the job comes from, if `Client.fork` has added it."""
+        raw = self.raw.get("forkOf")
+        return ForkOrigin(raw["id"], raw["step"]) if raw else None
+
+    @property
+    def forks(self) -> list[str]:
+        """The ids of the job's latest 100 forks, oldest first."""
+        return list(self.raw.get("forks", ()))
+
+    @property
     def scheduled_at(self) -> datetime | None:
         """The time that the job stands for: its schedule's tick, or the `scheduled_at` that it was enqueued with."""
         tick = self.raw.get("scheduledAt")
@@ -121,3 +155,11 @@ class Job:
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.id} {self.status}>"
+
+
+class JobPage(list[Job]):
+    """A list of jobs from `Queue.find`. `cursor` leads to the next page, and is `None` on the last."""
+
+    def __init__(self, jobs: Iterable[Job] = (), cursor: str | None = None) -> None:
+        super().__init__(jobs)
+        self.cursor = cursor

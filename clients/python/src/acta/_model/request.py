@@ -96,10 +96,10 @@ class Listing(Generic[T]):
     selection: dict[str, Any] = field(default_factory=dict)
     headers: dict[str, str] = field(default_factory=dict)
 
-    def first(self) -> Request | None:
+    def first(self, limit: int = _PAGE_SIZE) -> Request | None:
         if self.path is None:
             return None
-        return Request("GET", self.path, params=fields({**self.selection, "limit": _PAGE_SIZE}), headers=self.headers)
+        return Request("GET", self.path, params=fields({**self.selection, "limit": limit}), headers=self.headers)
 
     def after(self, request: Request, page: dict[str, Any]) -> Request | None:
         if not page["next"]:

@@ -104,12 +104,12 @@ def fields(options: Mapping[str, Any]) -> dict[str, Any]:
             value = timestamp(name, value)
         elif name == "backoff":
             value = backoff(value)
-        result[_camel_case(name)] = value
+        result[camel_case(name)] = value
     return result
 
 
 @lru_cache(maxsize=256)
-def _camel_case(name: str) -> str:
+def camel_case(name: str) -> str:
     first, *rest = name.split("_")
     return first + "".join(map(str.title, rest))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Literal
 
 from .job import Failure, parse_failure
@@ -16,6 +17,25 @@ class Signal:
 
     name: str
     payload: Any
+
+
+@dataclass(frozen=True)
+class Step:
+    """One call of a job's handler, from `Client.steps`. The second call of `pay` has the `name` `pay#2`.
+
+    `value` is the saved JSON: a step's result, a spawn's ids, a sleep's deadline, a signal's payload, the payloads that
+    `take_signals` got, the number of awaited children, or the answer of `patched`. `has_value` is false while the call
+    is open, and after a failure or a timeout. `failures` has its failed tries, oldest first. `started_at` is when its
+    last try or its wait began. Either time is `None` if it is not known.
+    """
+
+    name: str
+    kind: Literal["step", "spawn", "sleep", "signal", "inbox", "children", "patch"]
+    value: Any
+    has_value: bool
+    failures: list[Failure]
+    started_at: datetime | None
+    ended_at: datetime | None
 
 
 @dataclass(frozen=True)

@@ -2,15 +2,28 @@
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
 from .._encryption.cipher import Cipher
-from .._model.errors import ApiError
-from .._model.request import Operation, Request
-from .._model.wire import Duration, bare_names, fields, job_path, qualify, queue_path, seconds, segment
-from .._model.workflow import Signal
+from .._model.errors import ApiError, Undecryptable
+from .._model.job import Failure, Forked
+from .._model.request import MAX_PATIENCE, Operation, Request
+from .._model.wire import (
+    Duration,
+    bare_names,
+    fields,
+    job_path,
+    new_enqueue_key,
+    parse_time,
+    qualify,
+    queue_path,
+    seconds,
+    segment,
+)
+from .._model.workflow import Signal, Step
 from .._runtime.clock import monotonic
 from . import operations
 from .following import Follower, within_wait
@@ -107,6 +120,45 @@ def signal(cipher: Cipher, target: Target, name: str, payload: Any, idempotency_
 def unread_signals(cipher: Cipher, target: Target) -> Operation[list[Signal]]:
     found = yield from _send(target, lambda job_id: Request("GET", f"{job_path(job_id)}/signals"))
     return [Signal(raw["name"], cipher.decrypt(raw["payload"])) for raw in found["items"]]
+
+
+def steps(cipher: Cipher, target: Target) -> Operation[list[Step]]:
+    journal = yield from _send(target, lambda job_id: Request("GET", f"{job_path(job_id)}/journal"))
+    return [_step(cipher, raw) for raw in journal["items"]]
+
+
+def fork(cipher: Cipher, target: Target, payload: Any, idempotency_key: str | None, **choice: Any) -> Operation[Forked]:
+    """A `payload` of `...` keeps the original's."""
+    key = segment("key", idempotency_key) if idempotency_key else new_enqueue_key()
+    body = fields(choice)
+    if payload is not ...:
+        body["payload"] = cipher.encrypt_items([{"payload": payload}])[0]["payload"]
+
+    def request_for(job_id: str) -> Request:
+        path = f"{job_path(job_id)}/fork"
+        return Request("POST", path, body, headers={"Idempotency-Key": key}, patience=MAX_PATIENCE)
+
+    forked = yield from _send(target, request_for)
+    return Forked(forked.get("id"), forked["created"], forked["repeats"])
+
+
+def _step(cipher: Cipher, raw: dict[str, Any]) -> Step:
+    """As in a job, a value that cannot be decrypted stays as it is, so that the rest is readable without the key."""
+    value = raw.get("value")
+    with suppress(Undecryptable):
+        value = list(map(cipher.decrypt, value)) if raw["kind"] == "inbox" and value else cipher.decrypt(value)
+    failures = [_failure(cipher, stored, raw["name"]) for stored in raw["failures"]]
+    started_at, ended_at = (parse_time(raw[name]) if name in raw else None for name in ("startedAt", "endedAt"))
+    return Step(raw["name"], raw["kind"], value, "value" in raw, failures, started_at, ended_at)
+
+
+def _failure(cipher: Cipher, stored: Any, step: str) -> Failure:
+    """A try that was retried has only a message, and was no business failure."""
+    try:
+        raw = cipher.decrypt(stored)
+    except Undecryptable as error:
+        raw = {"message": str(error), "code": "undecryptable", "details": stored}
+    return Failure(raw.get("kind", "system"), raw["message"], raw.get("code"), raw.get("details"), step=step)
 
 
 def _send(target: Target, request_for: Callable[[str], Request]) -> Operation[Any]:

@@ -27,13 +27,6 @@ def add(
     return read_added(path, (yield request))
 
 
-def find(cipher: Cipher, path: str, **selection: Any) -> Listing[Job]:
-    # No job has an empty key, lane, name or status, but the server takes an empty parameter for an absent one.
-    is_empty = any(isinstance(value, str) and not value for value in selection.values())
-    route = None if is_empty else f"{path}/items"
-    return Listing(route, lambda raw: Job(cipher.decrypt_job(raw)), selection, bare_names(path))
-
-
 def job(cipher: Cipher, job_id: str) -> Operation[Job]:
     return Job(cipher.decrypt_job((yield Request("GET", job_path(job_id)))))
 

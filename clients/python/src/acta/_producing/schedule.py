@@ -77,13 +77,13 @@ class Declaration:
     def __init__(
         self, cipher: Cipher, path: str, name: str, expression: str, item: NewItem | None, options: ScheduleOptions
     ) -> None:
-        self.name = name
+        self.title = f"the schedule {name!r}"
         self._body = snapshot({"schedule": expression, **_encode_item(cipher, item), **_encode_options(options)})
-        self.path = _path(path, name)
+        self.key = _path(path, name)
         self._headers = bare_names(path)
 
     def store(self) -> Operation[Schedule]:
-        return Schedule._parse((yield Request("PUT", self.path, self._body, headers=self._headers)))
+        return Schedule._parse((yield Request("PUT", self.key, self._body, headers=self._headers)))
 
 
 def remove(path: str, name: str) -> Operation[None]:

@@ -38,7 +38,8 @@ _Plan = Callable[[_Robots], _Runs]
 class Driver:
     """From `Server.driver`. It runs one call at a time. In an async test, use the methods that end in `_async`.
 
-    Handlers run without isolation, and in an async test on the test's loop. The workers' schedules are stored first.
+    Handlers run without isolation, and in an async test on the test's loop. The workers' schedules, limits and
+    settings are stored first.
 
     Time is skipped between runs. So a run ends if it can only wait for an `Event` or a `Queue` that is a variable of
     a waiting task. A handler that goes on beside a pending wait for 60 seconds outside steps, as by polling `done()`,

@@ -21,7 +21,7 @@ from .._transport.private import PRIVATE_URL
 from .._transport.relay import Relay
 from .._worker.attempt import Attempt
 from .._worker.queue_worker import QueueWorker, queue_worker_of
-from .._worker.waits.retries import Retry
+from .._worker.waits.retries import BeforeTry
 from .._worker.waits.transactional import TransactionalStep
 from .application import send_due_tasks
 from .ledger import TestLedger, exclusive_ledger, inherit, ledger_at, running
@@ -33,7 +33,7 @@ _Send = Callable[[Exchange, LedgerIds], Awaitable[Response]]
 _request = Connections.request
 _screen = QueueWorker._screen
 _new_record = TransactionalStep._new_record
-_pause = Retry._pause
+_pause = BeforeTry._pause
 _check_with_server = Relay.check_with_server
 
 # Those whose URL is not a test server's, but leads to one, as through a proxy.
@@ -48,7 +48,7 @@ def install() -> None:
         (BaseQueue, "_staging_for", _staging_for),
         (Relay, "check_with_server", _check_with_real_server),
         (TransactionalStep, "_new_record", _new_test_record),
-        (Retry, "_pause", _skip_pause),
+        (BeforeTry, "_pause", _skip_pause),
         (QueueWorker, "_screen", _screen_without_deploys),
     ):
         setattr(kind, name, method)
@@ -71,9 +71,9 @@ def _new_test_record(call: TransactionalStep, step: str) -> StepRecord:
     return TestStepRecord(record, ledger, queue_worker.robot) if ledger else record
 
 
-async def _skip_pause(retry: Retry, seconds: float, is_async: bool) -> None:
-    is_test = ledger_at(queue_worker_of(retry._attempt).http.endpoint.url) or exclusive_ledger()
-    await _pause(retry, 0 if is_test else seconds, is_async)
+async def _skip_pause(wait: BeforeTry, seconds: float, is_async: bool) -> None:
+    is_test = ledger_at(queue_worker_of(wait._attempt).http.endpoint.url) or exclusive_ledger()
+    await _pause(wait, 0 if is_test else seconds, is_async)
 
 
 def _screen_without_deploys(queue_worker: QueueWorker, attempt: Attempt) -> None:

@@ -35,6 +35,8 @@ class _Options(TypedDict, total=False):
     backoff: Backoff
     timeout: Duration | None
     errors: Errors
+    limit: str | None
+    cost: int | None
 
 
 def _must_be_awaited(
@@ -109,9 +111,12 @@ class AsyncItem:
         backoff: Backoff = None,
         timeout: Duration | None = None,
         errors: Errors = (),
+        limit: str | None = None,
+        cost: int | None = None,
     ) -> Coroutine[Any, Any, Any]:
         """`work` runs on the event loop."""
-        return PlainStep(self._attempt, name, work, StepOptions(max_attempts, backoff, timeout, errors)).run_async()
+        options = StepOptions(max_attempts, backoff, timeout, errors, limit, cost)
+        return PlainStep(self._attempt, name, work, options).run_async()
 
     @overload
     def step_in(
@@ -132,6 +137,8 @@ class AsyncItem:
         backoff: Backoff = None,
         timeout: Duration | None = None,
         errors: Errors = (),
+        limit: str | None = None,
+        cost: int | None = None,
     ) -> Coroutine[Any, Any, Any]:
         """For asyncpg, and the async connections and sessions of psycopg and SQLAlchemy.
 
@@ -140,7 +147,7 @@ class AsyncItem:
 
         A wait in another branch gives the transaction 3 seconds after the step to commit, and then ends the run.
         """
-        options = StepOptions(max_attempts, backoff, timeout, errors)
+        options = StepOptions(max_attempts, backoff, timeout, errors, limit, cost)
         return TransactionalStep(self._attempt, connection, name, work, options, is_async=True).run_async()
 
     # A wait is created at the call and not at the `await`, because the order of the calls is part of its identity.
@@ -162,6 +169,7 @@ class AsyncItem:
     @misuse.ends_run
     @_must_be_awaited
     async def hold_limit(self, until: datetime | Duration, *, limit: str | None = None) -> NoReturn:
+        limit = self._attempt.history.scope.limit if limit is None else limit
         end = await self._attempt.in_thread(hold, self._attempt, until, limit)
         await self._attempt.calls.let_others_go_on()  # Other branches could not save their steps afterwards.
         raise Held(self._attempt, end, limit)

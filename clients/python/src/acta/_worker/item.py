@@ -200,6 +200,8 @@ class Item(Job):
         backoff: Backoff = None,
         timeout: Duration | None = None,
         errors: Errors = (),
+        limit: str | None = None,
+        cost: int | None = None,
     ) -> T:
         """Call `work` and save its result. A later run gets that result at this call, and does not call `work`.
 
@@ -216,6 +218,11 @@ class Item(Job):
         that passes `timeout` fails with `StepTimedOut`. An async function is cancelled then. A blocking one cannot be
         interrupted, so its late result is discarded.
 
+        With `limit`, each try first takes `cost` units, or one, from the rate and the windows of the queue's limit of
+        that name. A replay takes none. The wait for them passes like a delay, uses no attempt, and is no part of
+        `timeout`. If there is no such limit or the cost can never fit, the job fails for good with the code
+        `step-limit`. In an async handler, use `item.aio.step`, because with a `lambda` this wait would block the loop.
+
         Begin and commit a transaction inside `work`, or use `step_in`. If the step returns while Django or SQLAlchemy
         has uncommitted writes, it is not saved, and the job fails for good with the code `uncommitted`.
 
@@ -231,7 +238,7 @@ class Item(Job):
         A pydantic model keeps its class, its aliased and excluded fields, its secrets and `model_fields_set`, but loses
         private attributes. It is read back before it is saved, and raises `UnsavableResult` if it would change.
         """
-        step = PlainStep(self._attempt, name, work, StepOptions(max_attempts, backoff, timeout, errors))
+        step = PlainStep(self._attempt, name, work, StepOptions(max_attempts, backoff, timeout, errors, limit, cost))
         return cast(T, step.run_async() if inspect.iscoroutinefunction(work) else step.run())
 
     @misuse.ends_run
@@ -245,6 +252,8 @@ class Item(Job):
         backoff: Backoff = None,
         timeout: Duration | None = None,
         errors: Errors = (),
+        limit: str | None = None,
+        cost: int | None = None,
     ) -> T:
         """Like `step`, but save the result in your open transaction, so that the writes of `work` happen exactly once.
 
@@ -269,10 +278,12 @@ class Item(Job):
         and catch that step's error. In a loop, give each turn its own name. A later run cannot tell a repeat from the
         next turn, so it fails the job for good at a new call of a name that was repeated.
 
+        The transaction stays open during a short wait for `limit`, and a long one leaves it like any wait.
+
         Every isolation level works. A serialization failure, a deadlock or a lost connection that ends the run uses no
         attempt, a limited number of times.
         """
-        options = StepOptions(max_attempts, backoff, timeout, errors)
+        options = StepOptions(max_attempts, backoff, timeout, errors, limit, cost)
         return cast(T, TransactionalStep(self._attempt, connection, name, work, options, is_async=False).run())
 
     @misuse.needs_name('item.sleep(60, step="pause")')
@@ -305,8 +316,10 @@ class Item(Job):
         """Let no job start under this job's limit, or its partition, until a time or for a duration of up to 31 days.
 
         This job is given back until then without using an attempt, and then runs again from the top. `limit` names
-        the limit, which is the job's most specific one by default. If none applies, only this job waits.
+        the limit. The default is that of the running step, or else the job's most specific one. If none applies, only
+        this job waits. Steps that name the limit wait too.
         """
+        limit = self._attempt.history.scope.limit if limit is None else limit
         raise Held(self._attempt, hold(self._attempt, until, limit), limit)
 
     @misuse.ends_run

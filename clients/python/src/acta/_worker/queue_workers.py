@@ -4,13 +4,13 @@ import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 from .._hooks.tracing import Untraced
 from .._model.errors import ActaError, ApiError, Unavailable
+from .._model.request import Operation
 from .._model.wire import FOREVER, bare_names, fields
 from .._producing.producer import BaseQueue
-from .._producing.schedule import Declaration
 from .._runtime.logger import logger
 from .attempt import Attempt
 from .claims import Claim, Explain, Verdict, poll
@@ -24,16 +24,25 @@ from .siblings import Life
 Stopped = Callable[[], bool]
 
 
+class Declared(Protocol):
+    """A schedule, a limit or a queue's settings. A later one with the same `key` takes its place."""
+
+    key: str
+    title: str
+
+    def store(self) -> Operation[Any]: ...
+
+
 class QueueWorkers:
     def __init__(
         self,
         weights: Mapping[BaseQueue, int | None],
         handlers: Handlers,
-        schedules: Mapping[str, Declaration],
+        declared: Mapping[str, Declared],
         create: Callable[..., QueueWorker],
     ) -> None:
-        self._schedules = schedules
-        self._stored: set[Declaration] = set()
+        self._declared = declared
+        self._stored: set[Declared] = set()
         self.queues: dict[QueueWorker, BaseQueue] = {}
         names, self._failure_names = handlers.names(), handlers.names(on_failure=True)
         create = partial(create, life=Life(next(iter(weights))._http))
@@ -89,17 +98,17 @@ class QueueWorkers:
             http, path, body = self._first.http, self._unregistered[-1]._path, fields({"names": self._failure_names})
             http.request("POST", f"{path}/on-failure", body, headers=bare_names(path), retry_while=retry_while)
             self._unregistered.pop()
-        for schedule in list(self._schedules.values()):
-            if schedule not in self._stored:
-                self._store(schedule, retry_while)
+        for declared in list(self._declared.values()):
+            if declared not in self._stored:
+                self._store(declared, retry_while)
 
-    def _store(self, schedule: Declaration, retry_while: Callable[[], bool]) -> None:
+    def _store(self, declared: Declared, retry_while: Callable[[], bool]) -> None:
         try:
-            self._first.http.run(schedule.store(), retry_while)
+            self._first.http.run(declared.store(), retry_while)
         except ApiError as error:
-            error.args = (f"the schedule {schedule.name!r} could not be stored: {error}",)
+            error.args = (f"{declared.title} could not be stored: {error}",)
             raise
-        self._stored.add(schedule)
+        self._stored.add(declared)
 
     def claim(self, count: int, wait: float, stopped: Stopped, explain: Explain | None = None) -> list[Attempt]:
         """Like `QueueWorker.claim`, from the first queue that has jobs."""

@@ -9,6 +9,9 @@ from .branches import AsyncCalls
 
 _Held = list[tuple[float, int, asyncio.Future[None]]]
 
+# The kinds of waits that are part of a step. Its outcome has a place in the order, so they need none.
+PARTS_OF_STEP = ("retry", "limit")
+
 
 @dataclass(eq=False)
 class OpenWait:

@@ -43,18 +43,19 @@ class Served:
             raise ValueError(f"a task needs one of its worker's queues ({self}): @worker.task(queue=client.queue(...))")
         return queue
 
-    def path_of_schedule(self, queue: BaseQueue | None, item: object) -> str:
-        """Any queue of the worker's client will do, because a Django worker may not know all its own yet."""
+    def path_for(self, method: str, queue: BaseQueue | None, item: object = None) -> str:
+        """The queue of a declaration, which a worker's `method` makes.
+
+        Any queue of the worker's client will do, because a Django worker may not know all its own yet.
+        """
         if queue is None and isinstance(item, dict) and TASK_QUEUE in item:
             return queue_path(item[TASK_QUEUE])
         if queue is None and len(self.weights) == 1:
             return self.first._path
         if isinstance(queue, BaseQueue) and (queue._http is self.first._http or queue.name in self._names):
             return queue._path
-        raise ValueError(
-            f"a schedule needs a task's item, or one of its worker's queues ({self}): "
-            "worker.schedule(..., queue=client.queue(...))"
-        )
+        what = "a schedule needs a task's item, or" if method == "schedule" else f"`{method}` needs"
+        raise ValueError(f"{what} one of its worker's queues ({self}): worker.{method}(..., queue=client.queue(...))")
 
     def check_failure_queues(self) -> None:
         if len(self.weights) > _MAX_QUEUES // 2:

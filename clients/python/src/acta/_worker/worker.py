@@ -15,6 +15,7 @@ from .._items.options import ItemOptions, NewItem, allows_no_retry
 from .._model.wire import FOREVER, NAME_RULE, Duration, is_name, seconds
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Declaration, ScheduleOptions
+from .._producing.settings import LimitDeclaration, LimitOptions, QueueSettings, SettingsDeclaration
 from .._runtime.logger import logger
 from .._runtime.loops import loops
 from .._runtime.process import PerProcess
@@ -32,7 +33,7 @@ from .isolation.child import SetUp, refuse_while_loading
 from .isolation.isolated import Isolated, Isolation
 from .pool import Pool, Runner
 from .queue_worker import QueueWorker
-from .queue_workers import QueueWorkers
+from .queue_workers import Declared, QueueWorkers
 from .served import Queues, Served
 from .shutdown import Shutdown
 from .signals import SignalWatch
@@ -96,8 +97,8 @@ class Worker:
         # The log level of `acta-worker`, which isolated child processes use too.
         self._log_level: str | None = None
         self._handlers = Handlers(self._served.first._middleware.around(middleware))
-        # By their paths.
-        self._schedules: dict[str, Declaration] = {}
+        # By their keys.
+        self._declared: dict[str, Declared] = {}
         self._shutdown = PerProcess(Shutdown)
 
     @overload
@@ -212,8 +213,24 @@ class Worker:
         cipher = self._handlers.middleware.cipher
         if isinstance(queue, BaseQueue):
             cipher.require_key_of(queue._cipher, "the schedule's queue")
-        declaration = Declaration(cipher, self._served.path_of_schedule(queue, item), name, expression, item, options)
-        self._schedules[declaration.path] = declaration
+        path = self._served.path_for("schedule", queue, item)
+        self._declare(Declaration(cipher, path, name, expression, item, options))
+
+    def limit(self, name: str, *, queue: BaseQueue | None = None, **options: Unpack[LimitOptions]) -> None:
+        """Declare a limit as `Queue.set_limit` does, but without a request. It is stored like a `schedule`.
+
+        That needs the right `operate`. Each start replaces what an operator has made of the limit since, and the limit
+        stays after the call is gone from your code. A worker with several queues needs `queue`.
+        """
+        self._declare(LimitDeclaration(self._served.path_for("limit", queue), name, options))
+
+    def configure(self, *, queue: BaseQueue | None = None, **settings: Unpack[QueueSettings]) -> None:
+        """Declare settings as `Queue.configure` does, but without a request. They are stored like a `limit`.
+
+        A job that is added before the first worker has stored them may still get the earlier settings.
+        """
+        path = self._served.path_for("configure", queue)
+        self._declare(SettingsDeclaration(path, settings, earlier=self._declared.get(path)))
 
     def run(self, *, wait: Duration = FOREVER, wait_for_limits: bool = True) -> None:
         """Work until Ctrl+C, SIGTERM or `stop`, or until there has been nothing to do for `wait`.
@@ -270,6 +287,9 @@ class Worker:
     @property
     def _grace_at_stop(self) -> float | None:
         return None if self._stops_at_once else self._grace
+
+    def _declare(self, declared: Declared) -> None:
+        self._declared[declared.key] = declared
 
     def _decorator(self, name: str | None, size: int = 0, wait: float = 0, on_failure: bool = False) -> Any:
         def register(function: H) -> H:
@@ -340,7 +360,7 @@ class Worker:
             middleware=self._handlers.middleware,
             **options,
         )
-        return QueueWorkers(self._served.at_start().weights, self._handlers, self._schedules, create)
+        return QueueWorkers(self._served.at_start().weights, self._handlers, self._declared, create)
 
     def _start_health(self, stack: ExitStack, loop: asyncio.AbstractEventLoop | None) -> Health | None:
         probe = self._shared_probe or (self._health_address and stack.enter_context(Probe(self._health_address)))

@@ -15,7 +15,7 @@ from ..._model.errors import ActaError, Suspend
 from ..._runtime.clock import monotonic
 from ..._runtime.logger import logger
 from ..attempt import Attempt
-from ..replay_order import OpenWait
+from ..replay_order import PARTS_OF_STEP, OpenWait
 from . import races, steps
 from .waits import SignalWait, Wait
 
@@ -94,7 +94,7 @@ async def _wait_until_over(attempt: Attempt, wait: Wait[T], racer: OpenWait) -> 
             raise attempt.leave()
     if wait.abandoned_after is not None:
         await steps.await_cancel(attempt, wait.abandoned_after)
-    elif wait.kind != "retry":  # The outcome of its step has a place of its own.
+    elif wait.kind not in PARTS_OF_STEP:
         await races.keep_place(attempt, racer)
 
 

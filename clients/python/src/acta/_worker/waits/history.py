@@ -87,6 +87,8 @@ class Scope:
     outer: Scope | None = None
     # The key of its step among the running operations.
     operation: object = None
+    # The limit of its step, or else of the innermost one around it that has a limit.
+    limit: str | None = None
     counts: dict[tuple[str, ...], int] = field(default_factory=dict)
     # The calls and waits that have not returned, by what they are counted as.
     open: dict[tuple[str, ...], Any] = field(default_factory=dict)

@@ -7,7 +7,7 @@ from concurrent import futures
 
 from ..._runtime.clock import monotonic
 from ..attempt import Attempt
-from ..replay_order import OpenWait
+from ..replay_order import PARTS_OF_STEP, OpenWait
 from . import steps
 from .history import AFTER_PREFIX, LATE_PREFIX, LOST_PREFIX
 from .late_calls import Lateness
@@ -47,7 +47,7 @@ async def keep_place(attempt: Attempt, wait: OpenWait) -> None:
 
 def _note_losers(attempt: Attempt, has_lost: Callable[[OpenWait], bool]) -> None:
     for wait in filter(has_lost, attempt.order.waits.copy()):
-        if wait.kind != "retry" and LOST_PREFIX + wait.id not in steps.read(attempt):
+        if wait.kind not in PARTS_OF_STEP and LOST_PREFIX + wait.id not in steps.read(attempt):
             attempt.unsaved.notes[LOST_PREFIX + wait.id] = True
 
 

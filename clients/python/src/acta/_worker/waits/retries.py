@@ -5,6 +5,7 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import Any, Literal
 
+from ..._items.new_items import checked_cost
 from ..._model import wire
 from ..._model.errors import ActaError, BusinessException, SystemException, UnsavableResult, ungroup
 from ..._model.wire import Duration
@@ -29,6 +30,8 @@ class StepOptions:
         backoff: Backoff = None,
         timeout: Duration | None = None,
         errors: Errors = (),
+        limit: str | None = None,
+        cost: int | None = None,
     ) -> None:
         if max_attempts is not None and (type(max_attempts) is not int or max_attempts < 1):
             raise ValueError(f"max_attempts must be a whole number of at least 1, not {max_attempts!r}")
@@ -48,16 +51,51 @@ class StepOptions:
         self.errors = list(errors)
         if self.errors and not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in self.errors):
             raise TypeError(f"errors must be a list of exception classes, not {errors!r}")
+        if limit is not None and not wire.is_name(limit):
+            raise ValueError(f"invalid limit name {limit!r}: use {wire.NAME_RULE}")
+        if cost is not None and limit is None:
+            raise ValueError('a step\'s cost needs a limit to take it from, such as limit="model"')
+        self.limit = limit
+        self.cost = None if cost is None else checked_cost("a step's cost", cost)
 
 
-class Retry(Wait[dict[str, Any]]):
-    """The question whether a step gets another try. A long delay is a durable wait."""
+class BeforeTry(Wait[dict[str, Any]]):
+    """A step's wait before one of its tries. A short one passes in place, and a long one is durable."""
 
     is_timer = True
 
+    def __init__(self, attempt: Attempt, slot: Slot, kind: str) -> None:
+        super().__init__(attempt, short(slot.id), kind)
+
+    async def wait(self, is_async: bool) -> bool:
+        """Return whether the try may begin. Without `is_async`, it never suspends."""
+        answer = await async_waits.resolve(self._attempt, self) if is_async else self.run()
+        if answer.get("spent"):
+            return False
+        await self._pause(answer.get("pauseMs", 0) / 1000, is_async)
+        return True
+
+    def result(self) -> dict[str, Any]:
+        return self._answer
+
+    def note_cancel(self) -> None:
+        """Its step is saved as abandoned instead."""
+
+    async def _pause(self, seconds: float, is_async: bool) -> None:
+        """The test kit replaces it."""
+        until = monotonic() + seconds
+        while (left := min(until - monotonic(), _TICK)) > 0:
+            await asyncio.sleep(left) if is_async else time.sleep(left)
+            if self._attempt.reason_to_stop():
+                steps.check_start(self._attempt, self.scope)
+
+
+class Retry(BeforeTry):
+    """The question whether a step gets another try."""
+
     def __init__(self, attempt: Attempt, slot: Slot, options: StepOptions, error: Exception | None) -> None:
         """Without `error`, it asks again about the last failed try of an earlier run."""
-        super().__init__(attempt, short(slot.id), "retry")
+        super().__init__(attempt, slot, "retry")
         self._slot = slot
         self._facts: dict[str, Any] = {
             "step": slot.id,
@@ -74,20 +112,6 @@ class Retry(Wait[dict[str, Any]]):
             if not attempt.cipher.encrypts:
                 self._facts["message"] = abridged(from_exception(error))["message"]
 
-    async def wait(self, is_async: bool) -> bool:
-        """Return whether to try again. Without `is_async`, it never suspends."""
-        answer = await async_waits.resolve(self._attempt, self) if is_async else self.run()
-        if answer.get("spent"):
-            return False
-        await self._pause(answer.get("pauseMs", 0) / 1000, is_async)
-        return True
-
-    def result(self) -> dict[str, Any]:
-        return self._answer
-
-    def note_cancel(self) -> None:
-        """Its step is saved as abandoned instead."""
-
     def _ask(self) -> dict[str, Any]:
         try:
             answer = steps.ask(self._attempt, "retry", **self._facts)
@@ -96,11 +120,3 @@ class Retry(Wait[dict[str, Any]]):
         if not answer.get("spent"):
             self._slot.tries = self._facts["tries"]
         return answer
-
-    async def _pause(self, seconds: float, is_async: bool) -> None:
-        """The test kit replaces it."""
-        until = monotonic() + seconds
-        while (left := min(until - monotonic(), _TICK)) > 0:
-            await asyncio.sleep(left) if is_async else time.sleep(left)
-            if self._attempt.reason_to_stop():
-                steps.check_start(self._attempt, self.scope)

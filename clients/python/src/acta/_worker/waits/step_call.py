@@ -18,6 +18,7 @@ from .late_calls import Lateness
 from .open_name import OpenName
 from .retries import Retry, StepOptions
 from .step_try import GOES_ASYNC, Failed, Try
+from .units import Units
 from .unsaved import StepFailure
 
 T = TypeVar("T")
@@ -87,6 +88,10 @@ class StepCall(ABC):
     async def _before_replay(self) -> None:  # noqa: B027
         """For a saved result."""
 
+    async def _will_call_function(self) -> bool:
+        """False if the next try is going to find a saved result."""
+        return True
+
     def _may_retry(self, error: Exception) -> bool:
         return not any(failure.is_saved for failure in self._attempt.unsaved.behind(error))
 
@@ -136,7 +141,7 @@ class StepCall(ABC):
                 self._add_unsaved(saved, outcome.error, self._is_spent or any(each.is_spent for each in inner))
                 return outcome
             self._attempt.unsaved.keep_signals(self._slot.id)
-            await self._begin_events()
+            await self._begin_try()
         if outcome is not GOES_ASYNC:
             await self._keep_place()
         return outcome
@@ -249,11 +254,12 @@ class StepCall(ABC):
         if self._slot.tries and self._options.max_attempts:
             await Retry(self._attempt, self._slot, self._options, None).wait(self.is_async)
         self._history.note_news(self._slot.id)
-        await self._begin_events()
         self._began = monotonic()
+        await self._begin_try()
 
-    async def _begin_events(self) -> None:
-        """Before each try."""
+    async def _begin_try(self) -> None:
+        if self._options.limit and await self._will_call_function():
+            await Units(self._attempt, self._slot, self._options).wait(self.is_async)
         if emitting.begin_try(self._attempt, self._scope, self._slot.id):
             await self._flush_stream()
 
@@ -278,7 +284,7 @@ class StepCall(ABC):
             await self._request(steps.save_unsaved, attempt, scope, failures)
 
     def _new_try(self) -> Try:
-        scope = Scope(self._scope.run, self._slot.id, self._scope, self._key)
+        scope = Scope(self._scope.run, self._slot.id, self._scope, self._key, self._options.limit or self._scope.limit)
         self._try = Try(self._attempt, scope, self._shown, self._options.timeout)
         return self._try
 

@@ -86,7 +86,7 @@ def decrypt_step(attempt: Attempt, name: str, stored: Any) -> Any:
 
 
 def ask(attempt: Attempt, kind: str, **question: Any) -> dict[str, Any]:
-    """Have the server decide about a wait, a patch or a retry."""
+    """Have the server decide about a wait, a patch, a retry or a limit."""
     options = {"collect": True} if kind == "signal" else {}
     try:
         with attempt.history.lock, attempt.explaining_refusals():

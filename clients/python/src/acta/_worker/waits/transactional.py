@@ -118,6 +118,11 @@ class TransactionalStep(StepCall):
                 self._attempt.end_regardless(error)
             raise
 
+    async def _will_call_function(self) -> bool:
+        """An earlier try of an enclosing step may have saved it."""
+        step = self._slot.id
+        return step not in self._history.types or not await self._look_up(step, lambda record: record.is_saved())
+
     def _may_retry(self, error: Exception) -> bool:
         """After a conflict or on a lost connection, only a new transaction can help."""
         return super()._may_retry(error) and not self._attempt.transactions.origin_of(error)

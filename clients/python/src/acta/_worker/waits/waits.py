@@ -31,6 +31,7 @@ from ..._model.workflow import ChildCounts
 from ..._runtime.clock import monotonic
 from ..._runtime.threads import current_runner
 from ..attempt import Attempt
+from ..replay_order import PARTS_OF_STEP
 from . import commits, emitting, misuse, races, steps
 from .family import Children
 from .history import CANCELLED_PREFIX, LOST_PREFIX, SEEN_PREFIX, short
@@ -102,7 +103,7 @@ class Wait(ABC, Generic[T]):
 
     @property
     def _is_part_of_step(self) -> bool:
-        return self.kind == "retry"
+        return self.kind in PARTS_OF_STEP
 
     @property
     def rival(self) -> object | None:
