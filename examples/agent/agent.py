@@ -7,7 +7,9 @@ from collections.abc import AsyncIterator
 import acta
 
 client = acta.AsyncClient()
-worker = acta.Worker(client.queue("plain/chats"), concurrency=20)
+chats = client.queue("plain/chats")
+worker = acta.Worker(chats, concurrency=20)
+worker.limit("model", rate="2/1s", steps_only=True)
 
 
 async def model(question: str, is_flaky: bool) -> AsyncIterator[str]:
@@ -31,7 +33,7 @@ async def answer(item: acta.Item, question: str) -> str:
             text += token
         return text
 
-    return await item.aio.step("model", call, max_attempts=3, backoff=0.5)
+    return await item.aio.step("model", call, limit="model", max_attempts=3, backoff=0.5)
 
 
 @worker.task

@@ -1,4 +1,4 @@
-// The example in examples/agent, through a reload, a retried step, a killed worker and a restart of its web server.
+// The example in examples/agent, through a reload, a retried step, a killed worker, a restart of its web server and a fork.
 // `./test long frameworks` runs it, because it needs FastAPI.
 
 import assert from "node:assert/strict";
@@ -38,10 +38,10 @@ after(async () => {
   rmSync(folder, { recursive: true });
 });
 
-async function openChat() {
+async function openChat(customer = "acme") {
   const page = await browser.newPage();
   page.setDefaultTimeout(60_000);
-  await page.goto(url);
+  await page.goto(`${url}/?customer=${customer}`);
   return {
     page,
     shows: (text, part = "#text") => page.locator(part, { hasText: text }).waitFor(),
@@ -78,6 +78,28 @@ test("the page's text equals the job's result", async () => {
   await page.reload();
   await shows("succeeded", "output");
   assert.equal(await page.textContent("#text"), output);
+});
+
+test("a regenerated chat keeps its earlier answers, and is listed for its customer alone", async () => {
+  const { page, shows, say } = await openChat("globex");
+  await say("First");
+  await shows(/First .* time\. $/);
+  const first = await page.textContent("#text");
+  await say("Second");
+  await shows(/Second .* time\. $/);
+  const original = new URL(page.url()).hash;
+
+  await page.getByRole("button", { name: "Regenerate" }).click();
+  await shows("(regenerated)", "li");
+  await shows(/Second .* time\. $/);
+  await say("bye");
+  await shows("succeeded", "output");
+  const fork = new URL(page.url()).hash;
+  const { output, forkOf } = JSON.parse(execFileSync(BINARY, ["jobs", "show", fork.slice(1), "--json"], options));
+  assert.deepEqual(forkOf, { id: original.slice(1), step: "model#2" });
+  assert.equal(await page.textContent("#text"), output);
+  assert.match(output.replace(first, ""), /^You asked: Second Here is answer \d+, one word at a time\. $/);
+  assert.deepEqual(await page.locator("li a").evaluateAll((links) => links.map(({ hash }) => hash)), [fork, original]);
 });
 
 test("a cancel stops the answer", async () => {
