@@ -32,7 +32,8 @@ CACHED = "/alerts", "/events", "/metrics", "/queues", "/readyz", "/ui", "/ui/que
 OF_THE_LEDGER = "audit failures healthz imports jobs openapi.json outbox schedules workers"
 OF_A_QUEUE = "demand drains items items/mapping lanes limits trend"
 OF_A_JOB = (
-    "attachments attachments/{attachment} children children/counts explanation graph history logs signals steps stream"
+    "attachments attachments/{attachment} children children/counts explanation graph history journal logs signals "
+    "steps stream"
 )
 PAGES = "api audit drains failures imports jobs lab outbox schedules"
 

@@ -107,6 +107,19 @@ def take_signals(queue: Queue) -> Request:
     return Request(holder(job) | {"question": question}, job["id"])
 
 
+def take_units(queue: Queue) -> Request:
+    queue.put("limits/model", {"stepsOnly": True, "windows": ["1000/1h"]})
+    job = queue.running()
+    return Request(holder(job) | {"question": {"kind": "limit", "step": "llm", "limit": "model"}}, job["id"])
+
+
+def fork(queue: Queue) -> Request:
+    job = queue.running()
+    for turn in range(30):
+        queue.client.post(f"/jobs/{job['id']}/steps", **holder(job), name=f"turn-{turn}", value=turn)
+    return Request({"fromStep": "turn-17"}, job["id"], expected={"created": True})
+
+
 def later_events(queue: Queue) -> Request:
     job, items = queue.running(), [{"step": "", "values": ["token"] * 10}]
     queue.client.post(f"/jobs/{job['id']}/stream", **holder(job), batch=1, items=items)
@@ -211,6 +224,8 @@ FIGURES = [
     by_robot("steps", name="step", value=1),
     by_robot("waits", question={"kind": "sleep", "call": {"name": "rest", "count": 1}, "until": 1000}),
     write("POST /jobs/{id}/waits", take_signals, "an empty inbox"),
+    write("POST /jobs/{id}/waits", take_units, "a step's limit"),
+    write("POST /jobs/{id}/fork", fork, "after 17 steps"),
     by_robot("logs", text="line\n"),
     by_robot("stream", batch=1, items=[{"step": "", "values": ["token"]}]),
     write("POST /jobs/{id}/stream", later_events, "a later batch"),

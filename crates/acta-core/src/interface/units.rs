@@ -20,6 +20,8 @@ pub struct UnitRequest {
     pub limit: Name,
     /// How many units the step uses.
     pub cost: u32,
+    /// Its job cannot leave the worker, so the step is charged for its time however far away that is.
+    pub stays: bool,
 }
 
 /// When a step may run.

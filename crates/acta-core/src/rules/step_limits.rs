@@ -63,7 +63,7 @@ impl<R: Rows> Rules<'_, R> {
             (Line::of(load.meter(&key)), load.meter(&key).free_at_us(cost).unwrap_or(load.now_us));
         let max_pause_us = if ticket.is_some() && counts_starts { MAX_PAUSE_AMONG_STARTS_US } else { MAX_PAUSE_US };
         let stored = |line: &Line| line.throttles().map(|(tag, throttle)| (tagged(&key, &tag), throttle));
-        let turn = if line.is_first(ticket) && free_us - load.now_us <= max_pause_us {
+        let turn = if request.stays || (line.is_first(ticket) && free_us - load.now_us <= max_pause_us) {
             let mut changed = load.charged(&key, cost, Use::Step { at_us: free_us });
             if line.serve(ticket, cost, free_us) {
                 changed.extend(stored(&line));

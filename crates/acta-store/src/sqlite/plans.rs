@@ -102,11 +102,12 @@ const MAY_READ_A_QUEUE: &[&str] = &[
 
 /// Statements that sort what they have found: a bounded number of heads, the steps or signals of one job, the workers of
 /// a queue, the links of one batch.
-const MAY_SORT: [&str; 9] = [
+const MAY_SORT: [&str; 10] = [
     "linked_failures",
     "needs",
     "notify_linked",
     "search_key",
+    "search_metadata",
     "search_status",
     "heads",
     "steps",

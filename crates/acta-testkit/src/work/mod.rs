@@ -93,7 +93,8 @@ macro_rules! work_guards {
         }, held_back_jobs_are_parked_and_unparked_in_rounds, expired_jobs_are_ended_in_rounds, a_queue_is_deleted_in_rounds);
         $crate::work_guards!($open, $reason, [$crate::work::SMALL, 10 * $crate::work::SMALL], |small, large| {
             $crate::work::is_flat(small.total, large.total)
-        }, nothing_reads_the_history_or_the_backlog, a_held_back_backlog_delays_no_other_job);
+        }, nothing_reads_the_history_or_the_backlog, a_held_back_backlog_delays_no_other_job,
+            a_search_by_metadata_reads_no_other_jobs);
         $crate::work_guards!($open, $reason, [30, 300], |small, large| 2 * large.total <= 3 * small.total + 20,
             a_step_or_a_wait_costs_the_same_after_many_others);
         $crate::work_guards!($open, $reason, [100, 1_000_000], |small, large| large.bytes < small.bytes + 500_000,

@@ -146,6 +146,28 @@ pub async fn nothing_reads_the_history_or_the_backlog(rig: &mut Rig, size: usize
     rig.measure("a prune", async |fixture| assert_eq!(fixture.store.prune(queue(), 100).await.unwrap().0, 100)).await;
 }
 
+/// One customer's few jobs are older than another's many. All are in one region.
+pub async fn a_search_by_metadata_reads_no_other_jobs(rig: &mut Rig, size: usize) {
+    for (customer, count) in [("rare", 30), ("common", size)] {
+        let mut job = new_job();
+        job.attributes.metadata = [("customer".into(), customer.into()), ("area".into(), "east".into())].into();
+        rig.fixture.add("q", vec![job; count]).await;
+    }
+    rig.tidy().await;
+    let of = |customer| JobQuery::new().queue(&namespace("q")).metadata("customer", customer).limit(20);
+    for (what, query, found) in [
+        ("the few", of("rare"), 20),
+        ("the many", of("common").without_children(), 20),
+        ("two entries", of("rare").metadata("area", "east"), 20),
+        ("statuses that all have", of("rare").status("ready,running"), 20),
+        ("statuses that none has", of("common").status("waiting,running"), 0),
+        ("nobody's", of("nobody"), 0),
+    ] {
+        let page = rig.measure(what, async |fixture| fixture.store.search(query).await.unwrap()).await;
+        assert_eq!(page.jobs.len(), found, "{what}");
+    }
+}
+
 /// Running, parked and finished jobs have payloads of `size` bytes, and the finished ones such outputs too.
 pub async fn counts_and_explanations_read_no_payloads(rig: &mut Rig, size: usize) {
     let (filling, queue) = (filling(size), || namespace("q"));

@@ -315,8 +315,9 @@ impl StepCall<'_> {
         let taking = async {
             let refuse = |why: String| context.halt(JobError::for_good(STEP_LIMIT, why));
             let limit = Name::new("limit", limit).map_err(|error| refuse(error.to_string()))?;
-            let question =
-                WaitQuestion::Limit { step: self.id().into(), limit: limit.clone(), cost: self.options.cost };
+            let (step, cost) = (self.id().into(), self.options.cost);
+            let stays = self.options.is_in_transaction || context.limit_around(&self.within).is_some();
+            let question = WaitQuestion::Limit { step, limit: limit.clone(), cost, stays };
             let mut answer = context.ask_in_turn(&question).await.map_err(|error| context.halt(error.into()))?;
             answer.refused.take().map_or(Ok(()), |why| Err(refuse(why)))?;
             if let Some(working) = context.run().working.get_mut(self.id()) {

@@ -251,8 +251,12 @@ impl Context {
     /// without using an attempt, even if it has no limit.
     #[must_use = "return the error, or the job will not run again"]
     pub async fn hold_limit(&self, duration: Duration) -> JobError {
-        let of_step = progress::within().iter().rev().find_map(|step| self.run().working.get(step)?.limit.clone());
-        self.hold(of_step, duration).await
+        self.hold(self.limit_around(&progress::within()), duration).await
+    }
+
+    /// The limit of the innermost of these running steps that has one.
+    fn limit_around(&self, within: &[String]) -> Option<Name> {
+        within.iter().rev().find_map(|step| self.run().working.get(step)?.limit.clone())
     }
 
     /// Like [`Context::hold_limit`], for the limit with this name.

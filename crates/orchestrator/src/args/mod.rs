@@ -21,8 +21,8 @@ pub(crate) use buildout::{
 };
 pub(crate) use files::{ExportArgs, ImportArgs, ImportsCommand};
 pub(crate) use jobs::{
-    ActArgs, AttachmentsArgs, ChildrenArgs, EditArgs, EraseArgs, FilterArgs, ForkArgs, JobArgs, JobsCommand, ListArgs, PatchArgs,
-    RestartArgs, RetryArgs, StepArgs, StreamArgs,
+    ActArgs, AttachmentsArgs, ChildrenArgs, EditArgs, EraseArgs, FilterArgs, ForkArgs, JobArgs, JobsCommand, ListArgs,
+    PatchArgs, RestartArgs, RetryArgs, StepArgs, StreamArgs,
 };
 pub(crate) use limits::LimitsCommand;
 pub(crate) use operators::{

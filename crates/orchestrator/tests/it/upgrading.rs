@@ -74,6 +74,29 @@ fn released_ledgers_open_unchanged_and_their_jobs_finish() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
+fn released_jobs_are_found_by_their_metadata_before_and_after_finalizing() {
+    for fixture in ["sqlite", "postgres"].map(|provider| ledger_of(RELEASES[5], provider)) {
+        // The samples have no metadata.
+        let update = |jobs: &str| {
+            let first = format!("SELECT min(job) FROM {jobs} WHERE attributes IS NULL");
+            format!(r#"UPDATE {jobs} SET attributes = '{{"metadata":{{"customer":"acme"}}}}' WHERE job = ({first})"#)
+        };
+        if let Some(url) = fixture.database_url() {
+            sql(&url, &update("acta.jobs")).unwrap();
+        } else {
+            let database = rusqlite::Connection::open(fixture.path().join("root/acta.db")).unwrap();
+            database.execute_batch(&update("acta_jobs")).unwrap();
+        }
+        for (command, found) in [("migrate", 2), ("migrate --finalize", 3)] {
+            fixture.ok(command);
+            fixture.ok("jobs add --queue plain/new --job-name new --metadata customer=acme");
+            assert_eq!(fixture.json("jobs list --metadata customer=acme").len(), found, "{command}");
+        }
+    }
+}
+
+#[test]
 fn a_released_ledger_is_backed_up_before_its_migration() {
     // A ledger of the last release opens without a migration.
     for (release, provider) in RELEASES[..5].iter().flat_map(|release| [(release, "sqlite"), (release, "file")]) {

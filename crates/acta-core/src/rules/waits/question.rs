@@ -100,6 +100,10 @@ pub enum WaitQuestion {
         limit: Name,
         /// How many of its units the try takes; 1 by default.
         cost: Option<u32>,
+        /// The step is in a transaction, or inside a step that has a limit. It pauses in its worker however long that
+        /// takes, because the next run would repeat the work around it, and could take its units for that.
+        #[serde(default)]
+        stays: bool,
     },
     /// Before a run succeeds: whether a child has failed without the handler looking at it.
     Unseen {

@@ -40,6 +40,7 @@ pub(super) static RELEASE: Release = Release {
         query!("postgres/functions/lanes"),
         query!("postgres/functions/steps"),
         query!("postgres/functions/transition"),
+        query!("postgres/functions/metadata"),
         query!("postgres/functions/new_jobs"),
         query!("postgres/functions/duplicates"),
         query!("postgres/functions/enqueue"),

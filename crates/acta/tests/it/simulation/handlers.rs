@@ -11,6 +11,7 @@ use super::process::Connection;
 use super::world::{OTHER_QUEUE, QUEUE};
 
 pub(super) const BATCH_SIZE: usize = 16;
+const PACED_STEPS: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Act {
@@ -24,6 +25,8 @@ pub(super) enum Act {
     AwaitSignal,
     /// It spawns two children, and waits for them.
     Spawn,
+    /// Its steps take units of the queue's limit.
+    Pace,
     Fail,
     Hang,
     Crash,
@@ -32,8 +35,13 @@ pub(super) enum Act {
 }
 
 impl Act {
-    pub(super) const HEALTHY: [Self; 7] =
+    /// The healthy acts that need no setting.
+    pub(super) const USUAL: [Self; 7] =
         [Self::Work, Self::Listen, Self::SaveSteps, Self::Sleep, Self::HoldLimit, Self::AwaitSignal, Self::Spawn];
+
+    pub(super) fn is_healthy(self) -> bool {
+        self == Self::Pace || Self::USUAL.contains(&self)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -86,6 +94,8 @@ pub(super) struct Journal {
     pub(super) undone: Vec<(JobId, Timestamp)>,
     /// The jobs whose on-failure handler has ended.
     pub(super) reported: Vec<JobId>,
+    /// When each step with a limit has run, with its job and the fence of that claim.
+    pub(super) paced: Vec<(JobId, u64, Timestamp)>,
     pub(super) story: Vec<String>,
 }
 
@@ -212,13 +222,24 @@ impl Application {
                 // The operator may have cancelled a child, which this handler can do without.
                 assert_eq!(context.named("two").wait_for_children().await?.counts().total(), 2);
             }
+            Act::Pace => {
+                let call = async || {
+                    let (mut journal, now) = (self.journal.lock().unwrap(), self.process.clock.now());
+                    journal.story.push(format!("{now} {} runs a paced step of {task:?}", self.process.name));
+                    journal.paced.push((context.id().clone(), context.fence(), now));
+                    Ok(())
+                };
+                for _ in 0..PACED_STEPS {
+                    context.prepare_step("call").limit("api").run(call).await?;
+                }
+            }
             Act::HoldLimit if context.fence() <= 8 => return Err(context.hold_limit(Duration::from_secs(3)).await),
             Act::Fail => return Err(JobError::system("it is bad")),
             Act::Crash => _ = self.process.condition().crashed_by.get_or_insert(task.number),
             Act::Terminate => self.process.terminate(),
             Act::Work | Act::Listen | Act::HoldLimit | Act::Hang => {}
         }
-        if !Act::HEALTHY.contains(&task.act) {
+        if !task.act.is_healthy() {
             std::future::pending::<()>().await;
         }
         Ok(())

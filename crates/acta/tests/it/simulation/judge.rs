@@ -143,6 +143,7 @@ impl World {
             self.judge_family(&journal, job, task, &jobs);
             self.judge_job(&journal, job, task, &endings[&job.identity.id]);
         }
+        self.judge_pace(&journal, &endings);
         numbers.sort_unstable();
         guarantee!(self, journal, numbers.iter().copied().eq(1..=self.added), "each job exists once: {numbers:?}");
         for unexpected in self.links.iter().map(|link| link.condition().claimed_without_demand.clone()) {
@@ -194,7 +195,7 @@ impl World {
         let (state, about) = (job.standing.state, format!("{task:?}, {endings:?}, {:?}", job.detail.exception));
         let runs: Vec<_> = journal.runs.iter().filter(|run| run.job.identity.id == job.identity.id).collect();
         let last = runs.iter().find(|run| run.job.standing.fence == job.standing.fence);
-        let is_healthy = Act::HEALTHY.contains(&task.act);
+        let is_healthy = task.act.is_healthy();
         guarantee!(
             self,
             journal,
@@ -276,6 +277,30 @@ impl World {
         guarantee!(self, journal, !is_lost || was_silent || is_overdue, "run {fence} keeps its whole lease: {about}");
     }
 
+    /// Starts and steps together keep the rate.
+    fn judge_pace(&self, journal: &Journal, endings: &BTreeMap<JobId, Endings>) {
+        let mut uses = Vec::new();
+        for run in journal.runs.iter().filter(|_| self.has(Feature::Rate)) {
+            let (id, claim) = (&run.job.identity.id, &run.job.standing);
+            let limit = is_elsewhere(&run.job) && !self.shares_limit();
+            // A claim that resumes a job for its step is no start.
+            if run.task.act != Act::Pace || !endings[id].range(..claim.fence).any(|(_, end)| *end == EndReason::Waited)
+            {
+                uses.push((limit, claim.claimed_at.unwrap()));
+            }
+            // A fault may delay a step that has its units.
+            let steps = journal.paced.iter().filter(|(job, fence, _)| job == id && *fence == claim.fence);
+            uses.extend(steps.filter(|_| !had(run, None)).map(|(.., at)| (limit, *at)));
+        }
+        uses.sort_unstable();
+        // A burst of one, and the minute's own units. A step may begin a second after its time.
+        for most in uses.windows(PER_MINUTE + 1) {
+            let ((limit, first), (other_limit, last)) = (most[0], most[PER_MINUTE]);
+            let is_kept = limit != other_limit || last.since_ms(first) >= 59_000;
+            guarantee!(self, journal, is_kept, "starts and steps keep the rate from {first} to {last}");
+        }
+    }
+
     /// A run whose lease was lost may go on beside anything.
     fn judge_runs(&self, journal: &Journal, endings: &BTreeMap<JobId, Endings>) {
         let has_lease = |run: &&Run| {
@@ -309,20 +334,6 @@ impl World {
                 !self.has(Feature::Concurrency)
                     || beside.iter().filter(|other| shares_limit(other)).count() < CONCURRENCY,
                 "{task:?} keeps the concurrency at {at}"
-            );
-            // A burst, and the minute's own starts.
-            let starts = || {
-                journal
-                    .runs
-                    .iter()
-                    .filter(|other| shares_limit(other) && (0..60_000).contains(&at.since_ms(claimed_at(other))))
-                    .count()
-            };
-            guarantee!(
-                self,
-                journal,
-                !self.has(Feature::Rate) || starts() <= 2 * PER_MINUTE,
-                "{task:?} keeps the rate at {at}"
             );
             let is_paused = run.process.name.starts_with("desk")
                 && !is_elsewhere(&run.job)

@@ -396,8 +396,10 @@ impl World {
                 (bad, 1)
             } else if is_batched {
                 (self.pick(&[Act::Work, Act::Listen, Act::HoldLimit]), 1)
+            } else if self.has(Rate) && self.one_in(4) {
+                (Act::Pace, 1)
             } else {
-                let act = self.pick(&Act::HEALTHY);
+                let act = self.pick(&Act::USUAL);
                 let waits = matches!(act, Act::Sleep | Act::HoldLimit | Act::AwaitSignal | Act::Spawn);
                 (act, if waits { 2 } else { self.pick(&[3, longest, longest]) })
             };

@@ -14,6 +14,7 @@ mod durability;
 mod failover;
 mod fixing;
 mod following;
+mod forks;
 mod grants;
 mod growth;
 mod health;
