@@ -27,7 +27,7 @@ const stop = (child, signal) => child.kill(signal) && once(child, "exit");
 const startWorker = () => start("acta-worker", "agent");
 
 async function startWeb() {
-  const web = start("uvicorn", "web:app", `--port=${port}`, "--timeout-graceful-shutdown=2", "--log-level=critical");
+  const web = start("uvicorn", "agent:app", `--port=${port}`, "--timeout-graceful-shutdown=2", "--log-level=critical");
   while (!(await fetch(url).catch(() => false))) await setTimeout(100);
   return web;
 }
