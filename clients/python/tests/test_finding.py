@@ -20,10 +20,9 @@ def test_all_entries_and_one_status_must_match(client, plain):
     client.cancel(added[4].id)
     assert payloads(plain.find(metadata=ACME)) == [4, 1, 0]
     assert payloads(plain.find(metadata=ACME | odd)) == [1]
-    assert payloads(plain.find(metadata={})) == [4, 3, 2, 1, 0]
+    assert payloads(plain.find(metadata=None)) == [4, 3, 2, 1, 0]
     assert payloads(plain.find(metadata=ACME, status=["failed", "ready"])) == [1, 0]
     assert payloads(plain.find(status={"cancelled", "waiting"})) == [4]
-    assert payloads(plain.find(status=[])) == plain.find(status=[""], limit=1) == []
 
 
 def test_a_handlers_job_is_running_and_its_children_can_be_left_out(client, plain):
@@ -68,6 +67,11 @@ def test_a_queue_that_does_not_exist_has_no_jobs(queue, plain):
     [
         ("must be a string, not int", {"metadata": {"customer": 7}}),
         ("must be a dict of strings", {"metadata": "customer=acme"}),
+        ("must be a string, not NoneType", {"metadata": ACME | {"user": None}}),
+        ("at least one entry", {"metadata": {}}),
+        ("at least one entry", {"metadata": {}, "limit": 1}),
+        ("at least one status", {"status": []}),
+        ("at least one status", {"status": [""], "limit": 1}),
         ("from 1 to 1000", {"limit": 0}),
         ("from 1 to 1000", {"limit": 1001}),
     ],

@@ -20,6 +20,20 @@ test("with a limit, find returns pages, of which only the last has no cursor", a
   await assert.rejects(queue.find({ limit: 2, cursor: one.cursor }), /same filters/);
 });
 
+test("a cursor is valid with the same filters in another order", async () => {
+  const { queue } = fixture(server);
+  const metadata = { ...ACME, user: "ada" };
+  await queue.enqueueMany(numbered(3, { metadata }));
+  const { cursor } = await queue.find({ metadata, status: ["ready", "running"], limit: 2 });
+  const { jobs } = await queue.find({
+    metadata: { user: "ada", ...ACME },
+    status: ["running", "ready"],
+    limit: 2,
+    cursor,
+  });
+  assert.deepEqual(payloadsOf(jobs), [0]);
+});
+
 test("every entry of the metadata must match, and any of the statuses", async () => {
   const { client, queue, drain } = fixture(server);
   const odd = { "a=b": 'ü&"+', empty: "" };
@@ -37,14 +51,13 @@ test("every entry of the metadata must match, and any of the statuses", async ()
   });
   assert.deepEqual(await client.result(parent), ["parent"]);
   for (const [filter, expected] of [
-    [{ metadata: {} }, ["child", "bare", "later", "parent"]],
+    [{ metadata: undefined }, ["child", "bare", "later", "parent"]],
     [{ metadata: ACME, children: true }, ["child", "later", "parent"]],
     [{ metadata: ACME, children: false }, ["later", "parent"]],
     [{ metadata: { ...ACME, ...odd } }, ["child", "parent"]],
     [{ metadata: { ...ACME, empty: "no" } }, []],
     [{ metadata: ACME, status: ["succeeded", "scheduled"], children: false }, ["later", "parent"]],
     [{ status: "succeeded" }, ["parent"]],
-    [{ status: [] }, []],
   ])
     assert.deepEqual(await found(filter), expected, JSON.stringify(filter));
 });
@@ -52,8 +65,8 @@ test("every entry of the metadata must match, and any of the statuses", async ()
 test("a filter that would be dropped is refused", async () => {
   const { queue } = fixture(server);
   const values = [undefined, null, 7].map((customer) => ({ customer }));
-  const filters = [...values, null, "acme", new Map(Object.entries(ACME))].map((metadata) => ({ metadata }));
-  for (const filter of [...filters, { status: "" }, { status: [undefined] }, { children: "no" }]) {
+  const filters = [...values, {}, null, "acme", new Map(Object.entries(ACME))].map((metadata) => ({ metadata }));
+  for (const filter of [...filters, { status: "" }, { status: [] }, { status: [undefined] }, { children: "no" }]) {
     await assert.rejects(queue.find({ ...filter, limit: 1 }), { name: "ValidationError" });
     await assert.rejects(all(queue.find(filter)), { name: "ValidationError" });
   }

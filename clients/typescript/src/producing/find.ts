@@ -11,13 +11,13 @@ import { CALL_OPTIONS, type CallOptions } from "../runtime/bounds.js";
 import { get, type Http, type Page, paged, type Query } from "../transport/http.js";
 
 /**
- * A job must match every filter. An empty `key`, `lane`, `name` or list of statuses matches nothing. `timeout` bounds the
- * request for each page.
+ * A job must match every filter. An empty `key`, `lane` or `name` matches nothing. `timeout` bounds the request for each
+ * page.
  */
 export interface FindOptions extends CallOptions {
-  /** Entries that the job's metadata must have. A value that is `undefined` is refused. */
+  /** Entries that the job's metadata must have. An empty object is refused, and so is a value that is `undefined`. */
   metadata?: Readonly<Metadata> | undefined;
-  /** A status of this kind of queue, or a state, or any of several. `running` includes `claimed`. */
+  /** A status of this kind of queue, or a state, or any of several. `running` includes `claimed`. An empty list is refused. */
   status?: string | readonly string[] | undefined;
   /** False leaves out the jobs that other jobs have spawned. */
   children?: boolean | undefined;
@@ -70,27 +70,32 @@ function readerOf(http: Http, target: Target, options: FindOptions): (paging: Qu
 
 function filterOf(options: FindOptions): Query {
   refuseUnknown(options, [...OPTIONS, ...CALL_OPTIONS]);
-  const { metadata = {}, status, children = true } = options;
+  const { metadata, status, children = true } = options;
   const statuses = status === undefined ? status : [status].flat().map((each) => checkLabel("status", each));
+  if (statuses?.length === 0)
+    throw new ValidationError("status needs at least one status; to find jobs of any status, leave it out");
   const [key, lane, name] = (["key", "lane", "name"] as const).map((what) => checkText(what, options[what]));
   const [since, until] = (["since", "until"] as const).map((what) => {
     return options[what] === undefined ? undefined : formatMoment(moment(what, options[what]));
   });
+  // A cursor is valid only with the same text of its filters, so lists and entries are sorted.
   return {
-    metadata: formatMetadata(metadata),
-    status: statuses?.join(),
+    metadata: metadata === undefined ? undefined : formatMetadata(metadata),
+    status: statuses?.sort().join(),
     children: checkFlag("children", children) ? undefined : "false",
     ...{ key, lane, name, since, until },
   };
 }
 
 /** Without one of its entries, the filter would also match the jobs of other customers. */
-function formatMetadata(metadata: unknown): string | undefined {
+function formatMetadata(metadata: unknown): string {
   checkObject(metadata, "metadata");
   const entries = Object.entries(metadata);
   for (const [key, value] of entries)
     if (typeof value !== "string") throw new ValidationError(`metadata.${key} must be a string`);
-  return entries.length > 0 ? JSON.stringify(Object.fromEntries(entries)) : undefined;
+  if (entries.length === 0)
+    throw new ValidationError("metadata needs at least one entry; to find jobs with any metadata, leave it out");
+  return JSON.stringify(metadata, Object.keys(metadata).sort());
 }
 
 function checkText(what: string, value: unknown): string | undefined {

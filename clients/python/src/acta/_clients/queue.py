@@ -103,7 +103,8 @@ class Queue(BaseQueue):
         """List matching jobs, newest first, without claiming them. Durations count back from now.
 
         A job must have one of the statuses, and all the entries of `metadata`. `children=False` leaves out spawned
-        jobs. An empty text or list of statuses matches nothing, and neither does a queue that does not exist yet.
+        jobs. An empty text matches nothing, and neither does a queue that does not exist yet. Empty `metadata` or an
+        empty list of statuses raises `ValueError`.
 
         With `limit`, it returns one page of up to that many jobs, and at most 1,000. For the next, pass its `cursor`
         with the same filters. A page may be short without being the last.

@@ -36,10 +36,14 @@ def find(
     **selection: Any,
 ) -> Listing[Job]:
     """Lists and dicts are sent sorted, because a cursor is valid only with the same text of its filters."""
-    selection["status"] = status if isinstance(status, str | None) else ",".join(sorted(filter(None, status)))
+    if not isinstance(status, str | None) and not (status := ",".join(sorted(filter(None, status)))):
+        raise ValueError("status needs at least one status; to find jobs of any status, leave it out")
+    selection["status"] = status
     # No job has an empty key, lane, name or status, but the server takes an empty parameter for an absent one.
     is_empty = any(isinstance(value, str) and not value for value in selection.values())
-    if metadata is not None and (entries := checked_metadata("metadata", metadata)):
+    if metadata is not None:
+        if not (entries := checked_metadata("metadata", metadata)):
+            raise ValueError("metadata needs at least one entry; to find jobs with any metadata, leave it out")
         selection["metadata"] = json.dumps(entries, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
     selection |= {"children": None if children else "false", "cursor": cursor or None}
     route = None if is_empty else f"{path}/items"
