@@ -107,6 +107,44 @@ def test_a_fork_takes_a_new_payload(client, plain, talk, encrypts):
     assert [isinstance(client.job(fork.id).payload, dict) for fork in forks] == [encrypts] * 3
 
 
+class Wrapping(acta.Middleware):
+    def __init__(self):
+        self.seen = []
+
+    def enqueue(self, queue, items):
+        (item,) = items
+        if item["payload"] == "forbidden":
+            raise PermissionError
+        seen = (queue, item["name"], dict(item["metadata"]))
+        item["payload"], item["metadata"]["last"] = {"wrapped": item["payload"]}, item["payload"]
+        (added,) = yield
+        self.seen.append((*seen, added.id))
+
+    def handle(self, item):
+        item.payload = item.payload["wrapped"]
+        yield
+
+
+@pytest.mark.parametrize("encrypts", [False, True])
+def test_only_a_new_payload_passes_the_enqueue_hooks(plain, talk, encrypts):
+    middleware = [hooks := Wrapping(), *(ENCRYPTION if encrypts else [])]
+    own = acta.Client(middleware=middleware)
+    job = own.queue(plain.name).enqueue("old", name="chat", key="chat")
+    talk(own.queue(plain.name))
+    own.fork(job.id, from_step="turn#3", payload="dry", dry_run=True)
+    with pytest.raises(PermissionError):
+        own.fork(job.id, from_step="turn#3", payload="forbidden")
+    forks = [
+        own.fork("chat", from_step="turn#3", payload="new", queue=plain),
+        asyncio.run(acta.AsyncClient(middleware=middleware).fork(job.id, from_step="turn#3", payload="async")),
+        own.fork(job.id, from_step="turn#3"),
+    ]
+    talk(own.queue(plain.name))
+    assert [own.result(fork.id, 0)[2] for fork in forks] == ["new 4", "async 5", "old 6"]
+    assert hooks.seen[1:] == [(plain.name, "chat", {"last": "old"}, fork.id) for fork in forks[:2]]
+    assert [each.metadata for each in plain.find()] == [{"last": "old"}] * 4
+
+
 def test_a_repeat_adds_no_second_fork(client, plain, proxy, talk):
     job = plain.enqueue()
     talk(plain)

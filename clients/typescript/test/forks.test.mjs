@@ -153,3 +153,40 @@ test("with encryption, steps are decrypted, and a fork's payload is encrypted", 
   assert.deepEqual(rowsOf(await client.steps(forked)).slice(0, 4), VARIED.slice(0, 4));
   await assert.rejects(server.client.fork(added, { fromStep: "inbox", payload: "plain" }), /payload is encrypted/);
 });
+
+for (const encrypts of [false, true]) {
+  test(`only a new payload passes the enqueue hooks${encrypts ? ", before its encryption" : ""}`, async () => {
+    const seen = [];
+    const wrapping = {
+      async enqueue({ queue, items: [item] }, next) {
+        if (item.payload === "forbidden") throw new Error("not allowed");
+        const given = [queue, item.name, { ...item.metadata }];
+        item.metadata.last = item.payload;
+        item.payload = { wrapped: item.payload };
+        const [{ id }] = await next();
+        seen.push([...given, id]);
+      },
+      handle(job, next) {
+        job.payload = job.payload.wrapped;
+        return next();
+      },
+    };
+    const keys = randomBytes(32).toString("base64");
+    const middleware = encrypts ? [wrapping, encryption({ keys })] : [wrapping];
+    const { client, queue, drain } = fixture(server, { middleware });
+    await queue.enqueue("old", { name: "chat", key: "chat" });
+    await drain(agent().handler);
+    const fork = (options) => client.fork("chat", { fromStep: "llm-3", queue: queue.name, ...options });
+    await fork({ payload: "dry", dryRun: true });
+    await assert.rejects(fork({ payload: "forbidden" }), /not allowed/);
+    const [fresh, inherited] = [await fork({ payload: "new" }), await fork()];
+    await drain(agent().handler);
+    assert.deepEqual([(await client.result(fresh))[2], (await client.result(inherited))[2]], ["new 3", "old 3"]);
+    assert.deepEqual(seen.slice(1), [[queue.name, "chat", { last: "old" }, fresh.id]]);
+    const jobs = await all(queue.find());
+    assert.deepEqual(
+      jobs.map(({ metadata }) => metadata.last),
+      ["old", "old", "old"],
+    );
+  });
+}

@@ -390,7 +390,7 @@ export class Client {
     options: ForkOptions,
   ): Promise<Forked<Result, Signals, Events> | ForkPlan>;
   fork(job: string | JobRef, options: ForkOptions): Promise<Forked | ForkPlan> {
-    return fork(this.#http, job, options);
+    return fork(this.#http, this.#hooks.enqueue, job, options);
   }
 
   /** Restarts the failed jobs of a job's workflow, and those that they cancelled. They keep their steps. */

@@ -48,6 +48,8 @@ export interface Middleware {
   /**
    * Runs around each enqueue and spawn. `next` resolves with the jobs' ids, which rows of an outbox lack. In a SQLite
    * transaction, which may be synchronous, the hook must call it before any `await`.
+   *
+   * It also runs around a fork that has a new payload. Only its change to the payload is then used.
    */
   enqueue?(call: Enqueue, next: () => Promise<readonly { readonly id: string | undefined }[]>): unknown;
   /**

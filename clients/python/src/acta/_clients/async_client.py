@@ -18,6 +18,7 @@ from .._producing import finding, keys, operations
 from .._producing import schedule as _schedule
 from .._producing.finding import Selection
 from .._producing.following import Follower
+from .._producing.forking import Fork
 from .._producing.keys import Target
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Declaration, Schedule, ScheduleOptions
@@ -203,10 +204,8 @@ class AsyncClient(BaseClient):
         queue: str | BaseQueue | None = None,
     ) -> Forked:
         """Add a job that runs this one again from a step, as `Client.fork` does."""
-        choice = {"from_step": from_step, "dry_run": dry_run, "reason": reason}
-        return await self._http.run_async(
-            keys.fork(self._cipher, Target(job_id, queue), payload, idempotency_key, **choice)
-        )
+        fork = Fork(Target(job_id, queue), from_step, idempotency_key, dry_run, reason)
+        return await fork.add(self._http, self._middleware, payload, is_async=True)
 
     async def signal(
         self,

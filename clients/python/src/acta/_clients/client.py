@@ -16,10 +16,12 @@ from .._model.workflow import ChildCounts, Graph, JobResult, LinkStatus, Retried
 from .._producing import keys, operations
 from .._producing import schedule as _schedule
 from .._producing.following import Follower
+from .._producing.forking import Fork
 from .._producing.keys import Target
 from .._producing.producer import BaseQueue
 from .._producing.schedule import Schedule
 from .._producing.streams import StreamReader
+from .._runtime.stages import complete
 from .._transaction.outbox import USUAL_TABLE
 from .._transaction.staging import Staging
 from .._transport.endpoint import Endpoint
@@ -241,13 +243,16 @@ class Client(BaseClient):
 
         `from_step` is a name from `steps`. The fork has the saved steps and the events from before it, and the
         original's options, metadata and input files, but not its keys. It has the original's payload unless you pass
-        one, which is encrypted but passes no other middleware. A task's payload is the dict of its arguments.
+        one. A task's payload is the dict of its arguments.
+
+        A new payload passes the enqueue hooks, with the original's queue, name and metadata. Only their change to the
+        payload is used. An inherited payload passes no hook, and neither does a dry run.
 
         `dry_run` only says what would run again. A network retry adds no second fork. Pass an `idempotency_key` to make
         repeating the whole call safe too. `job_id` may be the job's key, as in `result`.
         """
-        choice = {"from_step": from_step, "dry_run": dry_run, "reason": reason}
-        return self._http.run(keys.fork(self._cipher, Target(job_id, queue), payload, idempotency_key, **choice))
+        fork = Fork(Target(job_id, queue), from_step, idempotency_key, dry_run, reason)
+        return complete(fork.add(self._http, self._middleware, payload, is_async=False))
 
     def signal(
         self,

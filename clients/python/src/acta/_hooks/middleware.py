@@ -27,7 +27,8 @@ class Middleware:
 
     `enqueue(self, queue, items)` surrounds every way of adding jobs. `queue` is a qualified name, and each item is a
     dict of options that has `payload` and `metadata`. Change the items in place, or raise to refuse them. If it has
-    nothing to do afterwards, this hook needs no `yield`.
+    nothing to do afterwards, this hook needs no `yield`. It surrounds a fork only if that has a new payload, and only
+    its change to the payload is then used.
 
     `handle(self, item)` surrounds a handler or a `with item:` block, in its thread or task. It may set `item.payload`.
     The `yield` gives the output, and a value that the hook returns replaces it. After a durable wait or a hold, the
@@ -146,6 +147,10 @@ class Chain:
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Chain, (self.members, self._follows_environment)
+
+    @property
+    def has_enqueue_hooks(self) -> bool:
+        return bool(self._enqueue)
 
     def around(self, inner: Sequence[Middleware]) -> Chain:
         """Add a worker's middleware inside this chain. An object that is in both lists runs once."""

@@ -9,14 +9,13 @@ from typing import Any, TypeVar
 
 from .._encryption.cipher import Cipher
 from .._model.errors import ApiError, Undecryptable
-from .._model.job import Failure, Forked
-from .._model.request import MAX_PATIENCE, Operation, Request
+from .._model.job import Failure
+from .._model.request import Operation, Request
 from .._model.wire import (
     Duration,
     bare_names,
     fields,
     job_path,
-    new_enqueue_key,
     parse_time,
     qualify,
     queue_path,
@@ -103,7 +102,7 @@ def result(cipher: Cipher, target: Target, timeout: Duration, request_timeout: f
 
 
 def cancel(target: Target, force: bool, reason: str | None) -> Operation[None]:
-    return _send(target, lambda job_id: operations.action(job_id, "cancel", force=force, reason=reason))
+    return send(target, lambda job_id: operations.action(job_id, "cancel", force=force, reason=reason))
 
 
 def signal(cipher: Cipher, target: Target, name: str, payload: Any, idempotency_key: str | None) -> Operation[None]:
@@ -114,32 +113,17 @@ def signal(cipher: Cipher, target: Target, name: str, payload: Any, idempotency_
             request.headers, request.is_repeatable = {"Idempotency-Key": segment("key", idempotency_key)}, True
         return request
 
-    return _send(target, request_for)
+    return send(target, request_for)
 
 
 def unread_signals(cipher: Cipher, target: Target) -> Operation[list[Signal]]:
-    found = yield from _send(target, lambda job_id: Request("GET", f"{job_path(job_id)}/signals"))
+    found = yield from send(target, lambda job_id: Request("GET", f"{job_path(job_id)}/signals"))
     return [Signal(raw["name"], cipher.decrypt(raw["payload"])) for raw in found["items"]]
 
 
 def steps(cipher: Cipher, target: Target) -> Operation[list[Step]]:
-    journal = yield from _send(target, lambda job_id: Request("GET", f"{job_path(job_id)}/journal"))
+    journal = yield from send(target, lambda job_id: Request("GET", f"{job_path(job_id)}/journal"))
     return [_step(cipher, raw) for raw in journal["items"]]
-
-
-def fork(cipher: Cipher, target: Target, payload: Any, idempotency_key: str | None, **choice: Any) -> Operation[Forked]:
-    """A `payload` of `...` keeps the original's."""
-    key = segment("key", idempotency_key) if idempotency_key else new_enqueue_key()
-    body = fields(choice)
-    if payload is not ...:
-        body["payload"] = cipher.encrypt_items([{"payload": payload}])[0]["payload"]
-
-    def request_for(job_id: str) -> Request:
-        path = f"{job_path(job_id)}/fork"
-        return Request("POST", path, body, headers={"Idempotency-Key": key}, patience=MAX_PATIENCE)
-
-    forked = yield from _send(target, request_for)
-    return Forked(forked.get("id"), forked["created"], forked["repeats"])
 
 
 def _step(cipher: Cipher, raw: dict[str, Any]) -> Step:
@@ -161,7 +145,7 @@ def _failure(cipher: Cipher, stored: Any, step: str) -> Failure:
     return Failure(raw.get("kind", "system"), raw["message"], raw.get("code"), raw.get("details"), step=step)
 
 
-def _send(target: Target, request_for: Callable[[str], Request]) -> Operation[Any]:
+def send(target: Target, request_for: Callable[[str], Request]) -> Operation[Any]:
     started = monotonic()
 
     def limit(request: Request) -> Request:
