@@ -53,7 +53,7 @@ def test_a_step_is_saved_only_if_its_transaction_commits(kit, shop):
 
 
 @pytest.mark.parametrize(("place", "driver"), [("postgres", "asyncpg"), ("sqlite", "dbapi")])
-def test_a_step_waits_for_its_limit(kit, shop):
+def test_a_step_keeps_its_job_and_skips_the_pause_for_its_limit(kit, shop):
     async def scenario(item):
         for _ in range(2):
             async with shop.transaction() as connection:
@@ -62,7 +62,7 @@ def test_a_step_waits_for_its_limit(kit, shop):
 
     acta.Client(kit.url).queue("plain/orders").set_limit("api", rate="1/1h", steps_only=True)
     job = finish(kit, shop, scenario)
-    assert (job.output, shop.calls, shop.writes) == (2, ["charge"] * 2, ["charge"] * 2)
+    assert (job.output, shop.calls, shop.writes) == (1, ["charge"] * 2, ["charge"] * 2)
 
 
 @pytest.mark.parametrize(("place", "driver"), PLACES)

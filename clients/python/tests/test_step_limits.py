@@ -3,6 +3,7 @@
 import asyncio
 import time
 from contextlib import suppress
+from functools import partial
 from itertools import pairwise
 from unittest.mock import Mock
 
@@ -54,6 +55,51 @@ def test_a_long_wait_frees_the_worker_and_is_no_failure(app, form):
     assert [(step.name, step.failures) for step in app.client.steps(app.id)] == [
         (name, []) for name in ("call", "call#2", "call#3")
     ]
+
+
+@forms
+def test_a_step_inside_a_limited_one_keeps_its_worker(app, form):
+    app.queue.set_limit("model", rate="1/1h", steps_only=True)
+
+    def blocking(item):
+        return item.step("outer", lambda: item.step("middle", lambda: limited_call(item)), limit="model")
+
+    async def handle(item):
+        async def middle():
+            return await form.step(item, "call", lambda: item.fence, limit="model")
+
+        return await item.aio.step("outer", lambda: item.aio.step("middle", middle), limit="model")
+
+    app.start(blocking if form.name == "blocking" else handle)
+    assert (app.job.state, app.job.output) == ("succeeded", 1)
+
+
+@pytest.mark.parametrize("place", ["blocking", "awaited", "task", "thread"])
+def test_a_timeout_around_a_step_ends_its_pause(client, plain, place):
+    work, tasks = Mock(return_value=None), []
+
+    def blocking(item):
+        with suppress(acta.StepTimedOut):
+            item.step("outer", lambda: item.step("inner", work, limit="model"), limit="model", timeout=0.5)
+
+    async def handle(item):
+        async def outer():
+            if place == "awaited":
+                return await item.aio.step("inner", work, limit="model")
+            start = item.aio.step if place == "task" else partial(asyncio.to_thread, item.step)
+            tasks.append(asyncio.create_task(start("inner", work, limit="model")))
+            return await asyncio.shield(tasks[0])
+
+        with suppress(acta.StepTimedOut):
+            await item.aio.step("outer", outer, limit="model", timeout=0.5)
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    worker, job = worker_of(plain, blocking if place == "blocking" else handle), plain.enqueue(max_attempts=1)
+    worker.limit("model", rate="1/20s", steps_only=True)
+    started = time.monotonic()
+    worker.run(wait=0)
+    assert (client.job(job.id).state, work.called) == ("succeeded", False)
+    assert time.monotonic() - started < 15
 
 
 def test_parallel_branches_take_turns(app):

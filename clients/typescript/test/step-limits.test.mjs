@@ -95,6 +95,30 @@ test("a long wait frees the worker and uses no attempt, also inside a step", asy
   );
 });
 
+test("a step inside a limited one keeps its worker", async () => {
+  const { run, read } = await limitedJob({ rate: "1/1h" });
+  await run((job) =>
+    job.step("outer", () => job.step("middle", () => job.step("inner", () => job.fence, LIMITED)), LIMITED),
+  );
+  const { state, output } = await read();
+  assert.deepEqual([state, output], ["succeeded", 1]);
+});
+
+test("a timeout around a step ends its pause, and its function does not start", async () => {
+  const { client, queue, drain } = fixture(server);
+  await queue.setLimit("model", forSteps({ rate: "1/20s" }));
+  const added = await queue.enqueue(null, { maxAttempts: 1 });
+  const startMs = performance.now();
+  await drain(async (job) => {
+    let inner;
+    const outer = () => (inner = job.step("inner", () => "ran", LIMITED));
+    const late = await job.step("outer", outer, { ...LIMITED, timeout: "500ms" }).catch(({ name }) => name);
+    return [late, await inner.catch(({ message }) => message)];
+  });
+  assert.match((await client.result(added)).join(), /^StepTimeoutError,the step "inner" cannot start/);
+  assert.ok(performance.now() - startMs < 15_000);
+});
+
 test("parallel steps get their turns in order", async () => {
   const { finish } = await limitedJob({ rate: "1/1h" });
   const order = [];
@@ -195,7 +219,7 @@ test("the test kit stores a worker's limit, and skips the waits for it", async (
   assert.ok(performance.now() - startMs < 8000);
 });
 
-test("in the test kit, a transactional step waits for its limit too", async (context) => {
+test("in the test kit, a transactional step keeps its job, and skips its pause", async (context) => {
   const database = await connect(context, await postgresDatabase(context));
   await database.query("CREATE TABLE writes (turn int)");
   const { finish } = await limitedJob({ rate: "1/1h" });
@@ -206,7 +230,7 @@ test("in the test kit, a transactional step waits for its limit too", async (con
     }
     return (await database.query("SELECT turn FROM writes ORDER BY turn")).rows.map(({ turn }) => turn);
   };
-  assert.deepEqual(await finish(handler), [[1, 2], 1]);
+  assert.deepEqual(await finish(handler), [[1, 2], 0]);
 });
 
 test("with isolation, the parent stores the limit, and a child's steps use it", { full: true }, async (context) => {

@@ -382,10 +382,11 @@ function chargedSteps(proxy) {
   return proxy.sent("waits").flatMap(({ body: { question } }) => (question.kind === "limit" ? question.step : []));
 }
 
-test("a step with a limit is charged for each try, and a long wait rolls its transaction back", async (context) => {
+test("a step with a limit is charged for each try, and a long wait passes in its transaction", async (context) => {
   const { database, proxy, queue, run, write } = await openShop(context);
-  await queue.setLimit("model", { stepsOnly: true, windows: ["3/1d"] });
+  await queue.setLimit("model", { stepsOnly: true, windows: ["3/3s"] });
   let tries = 0;
+  const startMs = performance.now();
   const job = await run((job) =>
     transaction(database, async (connection) => {
       const options = { limit: "model", connection, maxAttempts: 2, backoff: "none" };
@@ -396,8 +397,8 @@ test("a step with a limit is charged for each try, and a long wait rolls its tra
     }),
   );
   assert.deepEqual(chargedSteps(proxy), ["before", "charge", "charge", "after"]);
-  assert.deepEqual([job.finishedAt, job.failure, job.writes], [undefined, undefined, []]);
-  assert.ok(job.runAt - Date.now() > 23 * 3_600_000);
+  assert.deepEqual([job.state, job.raw.fence, job.writes.toSorted()], ["succeeded", 1, ["after", "before", "charge"]]);
+  assert.ok(performance.now() - startMs > 2900);
 });
 
 test("a step that an earlier try of its outer step has committed is not charged again", async (context) => {

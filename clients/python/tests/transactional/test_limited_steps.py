@@ -7,21 +7,7 @@ from shops import Rollback, blocking_and_async, complete
 
 
 @blocking_and_async
-def test_a_long_wait_leaves_the_transaction_and_uses_no_attempt(queue, shop, client):
-    async def scenario(item):
-        for name in ("first", "second"):
-            async with shop.transaction() as connection:
-                await shop.step(item, connection, name, limit="api")
-
-    queue.set_limit("api", rate="1/1h", steps_only=True)
-    job = queue.enqueue(max_attempts=1)
-    shop.worker(queue, scenario).run(wait=0)
-    job = client.job(job.id)
-    assert (job.state, job.attempts, shop.calls, shop.writes) == ("scheduled", 0, ["first"], ["first"])
-
-
-@blocking_and_async
-def test_a_short_wait_passes_in_the_transaction(queue, shop, finish):
+def test_even_a_long_wait_passes_in_the_transaction(queue, shop, finish):
     async def scenario(item):
         started = time.monotonic()
         async with shop.transaction() as connection:
@@ -29,9 +15,11 @@ def test_a_short_wait_passes_in_the_transaction(queue, shop, finish):
                 await shop.step(item, connection, "write", limit="api")
         return time.monotonic() - started
 
-    queue.set_limit("api", rate="3/1s", steps_only=True)
-    assert finish(scenario).output > 0.33
-    assert shop.writes == ["write"] * 2
+    # Any other step gives its job back for a wait of over two seconds.
+    queue.set_limit("api", rate="1/2500ms", steps_only=True)
+    job = finish(scenario)
+    assert (job.output > 2.4, job.raw["fence"]) == (True, 1)
+    assert shop.calls == shop.writes == ["write"] * 2
 
 
 def test_a_result_from_an_earlier_try_of_the_enclosing_step_is_not_charged(queue, shop, client):

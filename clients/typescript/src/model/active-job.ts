@@ -39,7 +39,8 @@ export interface StepOptions {
   /**
    * The name of one of the queue's limits, from whose rate and windows each try takes units before it begins. A replay
    * takes none. A short wait for them passes in place, outside the `timeout`. A long one gives the job back, like a
-   * sleep, and so rolls an open transaction back.
+   * sleep. With a `connection`, or inside another step that has a limit, every wait passes in place, however long.
+   * The transaction stays open meanwhile.
    *
    * If the queue has no such limit, or the cost can never fit, the job fails for good with the code `step-limit`.
    */

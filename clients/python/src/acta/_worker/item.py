@@ -222,6 +222,7 @@ class Item(Job):
         that name. A replay takes none. The wait for them passes like a delay, uses no attempt, and is no part of
         `timeout`. If there is no such limit or the cost can never fit, the job fails for good with the code
         `step-limit`. In an async handler, use `item.aio.step`, because with a `lambda` this wait would block the loop.
+        Inside another step that has a limit, the job keeps its worker however long the wait is.
 
         Begin and commit a transaction inside `work`, or use `step_in`. If the step returns while Django or SQLAlchemy
         has uncommitted writes, it is not saved, and the job fails for good with the code `uncommitted`.
@@ -278,7 +279,7 @@ class Item(Job):
         and catch that step's error. In a loop, give each turn its own name. A later run cannot tell a repeat from the
         next turn, so it fails the job for good at a new call of a name that was repeated.
 
-        The transaction stays open during a short wait for `limit`, and a long one leaves it like any wait.
+        During a wait for `limit`, however long, the job keeps its worker and the transaction stays open.
 
         Every isolation level works. A serialization failure, a deadlock or a lost connection that ends the run uses no
         attempt, a limited number of times.

@@ -299,7 +299,7 @@ export class Calls {
   }
 }
 
-function leftOver(name: string): ActaError {
+export function leftOver(name: string): ActaError {
   const message = `the step ${describeStep(name)} cannot start, because a step around it has failed or timed out`;
   return excuse(new ActaError(message));
 }

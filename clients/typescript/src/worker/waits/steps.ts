@@ -30,7 +30,7 @@ export class Steps {
   plain(name: string, work: Work, policy: Policy): Promise<unknown> {
     const { journal } = this;
     const tryOnce = async (call: StepCall) => {
-      if (policy.limit) await this.tries.takeUnits(call, policy.limit, policy.cost);
+      if (policy.limit) await this.tries.takeUnits(call, policy, false);
       const startedAt = formatMoment(0, journal.nowMs());
       return await this.#callAndSave(
         call,
@@ -94,8 +94,7 @@ export class Steps {
     };
     try {
       // A step that is saved already is replayed, which takes no units.
-      if (policy.limit && !(await record.exists().catch(refused)))
-        await this.tries.takeUnits(call, policy.limit, policy.cost);
+      if (policy.limit && !(await record.exists().catch(refused))) await this.tries.takeUnits(call, policy, true);
       const step = { attempt: run.attempt, id: call.id, name: call.name, session: await record.session() };
       const value = await withSavepoint(database, step, replayOrCall);
       transactions.expectCommit(call, transaction);

@@ -12,11 +12,11 @@ import type { Wire } from "../../model/wire.js";
 import { onAbort, pause } from "../../runtime/bounds.js";
 import { performance } from "../../runtime/timers.js";
 import { asRoot } from "./async-stack.js";
-import { CallError, type Calls, type StepCall } from "./calls.js";
+import { CallError, type Calls, leftOver, type StepCall } from "./calls.js";
 import type { DueWaits } from "./due-waits.js";
 import type { Journal } from "./journal.js";
 import { checkErrorClasses, type ErrorClass, retryAfterOf } from "./saved-error.js";
-import { asStepOf, stepsOf } from "./step-context.js";
+import { asStepOf, isInFailedTry, stepsOf } from "./step-context.js";
 import type { StepFailures } from "./step-failures.js";
 import { describeStep } from "./step-names.js";
 
@@ -92,12 +92,22 @@ export class Tries {
   }
 
   /** Returns once the limit lets the step's next try begin. */
-  async takeUnits(call: StepCall, limit: string, cost: Policy["cost"]): Promise<void> {
+  async takeUnits(call: StepCall, { limit, cost }: Policy, isTransactional: boolean): Promise<void> {
+    if (!limit) return;
+    const { run } = this.journal;
+    // A later run would repeat the work around the step, and could spend these units on that.
+    const stays = isTransactional || call.within.some((id) => this.#limits.has(id)) || undefined;
     const ask = async () => {
-      const answer = await this.journal.ask(() => ({ kind: "limit", step: call.id, limit, cost }));
-      return answer.refused ? this.journal.run.failForGood("step-limit", answer.refused, call.id) : answer;
+      const answer = await this.journal.ask(() => ({ kind: "limit", step: call.id, limit, cost, stays }));
+      return answer.refused ? run.failForGood("step-limit", answer.refused, call.id) : answer;
     };
-    await this.#pause(call, await ask(), ask);
+    const outer = this.#signalAround(call.within);
+    const throwIfLeftOver = () => {
+      if (outer?.aborted || isInFailedTry(run.attempt)) throw new CallError(leftOver(call.name), "void");
+    };
+    throwIfLeftOver();
+    await this.#pause(call, await ask(), ask, outer);
+    throwIfLeftOver();
     this.#limits.set(call.id, limit);
   }
 
@@ -112,7 +122,7 @@ export class Tries {
   async call({ id, name, within }: StepCall, work: Work, { timeoutMs }: Policy, mustEnd: boolean): Promise<unknown> {
     const { run } = this.journal;
     const { attempt, call } = run;
-    const outer = within.map((step) => this.#running.get(step)).findLast(Boolean);
+    const outer = this.#signalAround(within);
     const own = timeoutMs === Infinity ? undefined : new AbortController();
     const context = {
       get signal() {
@@ -144,12 +154,24 @@ export class Tries {
     }
   }
 
-  async #pause({ within, id }: StepCall, first: Wire<"WaitAnswer">, poll: () => Promise<Wire<"WaitAnswer">>) {
+  /** The signal of the innermost of these steps that has a timeout. It follows those around it, and the job's. */
+  #signalAround(within: string[]): AbortSignal | undefined {
+    return within.map((step) => this.#running.get(step)).findLast(Boolean);
+  }
+
+  async #pause(
+    { within, id }: StepCall,
+    first: Wire<"WaitAnswer">,
+    poll: () => Promise<Wire<"WaitAnswer">>,
+    stop?: AbortSignal,
+  ) {
     const { attempt, call, branches } = this.journal.run;
     const { pending } = first;
     const sleep = (pending: Wire<"PendingWait">) => this.due.pass(Infinity, { kind: "sleep", pending, poll });
     const { pauseMs } = pending ? await branches.idle(within, id, () => sleep(pending)) : first;
-    if (pauseMs && call.testGraceMs === undefined) await pause(pauseMs, attempt.signal);
+    // A timeout around the step only cuts the pause short. Thrown from here, it would end the run.
+    if (pauseMs && call.testGraceMs === undefined)
+      await pause(pauseMs, stop ?? attempt.signal).catch(() => attempt.signal.throwIfAborted());
     await this.journal.ready();
   }
 }

@@ -101,6 +101,8 @@ class Scope:
     ending: BaseException | None = None
     # Whether the try has timed out, or has been followed by another.
     is_void: bool = False
+    # The end of its step's timeout, on the monotonic clock.
+    times_out_at: float = float("inf")
 
     @property
     def chain(self) -> list[Scope]:

@@ -86,8 +86,12 @@ class BeforeTry(Wait[dict[str, Any]]):
         until = monotonic() + seconds
         while (left := min(until - monotonic(), _TICK)) > 0:
             await asyncio.sleep(left) if is_async else time.sleep(left)
-            if self._attempt.reason_to_stop():
-                steps.check_start(self._attempt, self.scope)
+            self._check_pause()
+
+    def _check_pause(self) -> None:
+        """Raise if the try must not begin."""
+        if self._attempt.reason_to_stop():
+            steps.check_start(self._attempt, self.scope)
 
 
 class Retry(BeforeTry):

@@ -28,6 +28,7 @@ class StepCall(ABC):
     """Its stages are coroutines, which never suspend until `is_async` is set."""
 
     _can_go_async = False
+    _is_transactional = False
 
     def __init__(self, attempt: Attempt, name: str, options: StepOptions, prefix: str = "") -> None:
         steps.check_name(name)
@@ -259,7 +260,9 @@ class StepCall(ABC):
 
     async def _begin_try(self) -> None:
         if self._options.limit and await self._will_call_function():
-            await Units(self._attempt, self._slot, self._options).wait(self.is_async)
+            # A later run would repeat the work around the step, and could spend these units on that.
+            stays = self._is_transactional or self._scope.limit is not None
+            await Units(self._attempt, self._slot, self._options, stays).wait(self.is_async)
         if emitting.begin_try(self._attempt, self._scope, self._slot.id):
             await self._flush_stream()
 

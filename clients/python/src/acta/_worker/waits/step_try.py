@@ -35,6 +35,8 @@ class Try:
         self._timeout = timeout
         self._id = scope.id or ""
         self._began = self._ended = monotonic()
+        if timeout is not None:
+            scope.times_out_at = self._began + timeout
 
     @property
     def period(self) -> str:

@@ -41,6 +41,8 @@ _enclosing: ContextVar[tuple[TransactionalStep, ...]] = ContextVar("acta.transac
 class TransactionalStep(StepCall):
     """One call of `step_in`. What it saves stays out of the run's saved steps, because it may be rolled back."""
 
+    _is_transactional = True
+
     def __init__(
         self,
         attempt: Attempt,

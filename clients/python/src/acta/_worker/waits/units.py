@@ -4,6 +4,7 @@ from typing import Any
 
 from ..._model.errors import FinalFailure
 from ..._model.wire import fields
+from ..._runtime.clock import monotonic
 from ..attempt import Attempt
 from . import misuse, steps
 from .history import Slot
@@ -13,9 +14,24 @@ from .retries import BeforeTry, StepOptions
 class Units(BeforeTry):
     """The question when the limit lets a step's next try begin. The ledger charges it by naming that time."""
 
-    def __init__(self, attempt: Attempt, slot: Slot, options: StepOptions) -> None:
+    def __init__(self, attempt: Attempt, slot: Slot, options: StepOptions, stays: bool) -> None:
+        """With `stays`, even a long wait passes in place."""
         super().__init__(attempt, slot, "limit")
-        self._facts = fields({"step": slot.id, "limit": options.limit, "cost": options.cost})
+        self._facts = fields({"step": slot.id, "limit": options.limit, "cost": options.cost, "stays": stays or None})
+
+    async def wait(self, is_async: bool) -> bool:
+        self._check_pause()
+        await super().wait(is_async)
+        self._check_pause()
+        return True
+
+    def _check_pause(self) -> None:
+        """A timeout around the step does not interrupt a blocking function, or another task or thread."""
+        super()._check_pause()
+        for scope in self.scope.chain:
+            if scope.is_void or monotonic() > scope.times_out_at:
+                scope.is_void = True
+                steps.check_start(self._attempt, self.scope)
 
     def _ask(self) -> dict[str, Any]:
         with misuse.Guard(self._attempt):
