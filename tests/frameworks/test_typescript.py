@@ -135,7 +135,7 @@ NEXT_TSCONFIG = {"compilerOptions": {"strict": True, "moduleResolution": "bundle
 
 def install(project: Project, *, links: bool = True) -> None:
     """The frameworks, and Acta's packages as npm lays them out. The client has to find its binary there."""
-    assert "ACTA_TEST_FRAMEWORKS" in os.environ, "run ./test stage frameworks, or ./test long frameworks"
+    assert "ACTA_TEST_FRAMEWORKS" in os.environ, "run ./test long frameworks"
     frameworks, modules = Path(os.environ["ACTA_TEST_FRAMEWORKS"]), project.folder / "node_modules"
     if links:
         modules.mkdir()
@@ -207,7 +207,6 @@ def test_express_runs_its_jobs(project: Project) -> None:
     assert project.processes[-1].wait(TIMEOUT) == 0
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("is_standalone", [False, True], ids=["start", "standalone"])
 def test_next_runs_its_jobs(project: Project, is_standalone: bool) -> None:
     # Its bundler refuses links that leave the project.
@@ -235,7 +234,6 @@ def test_kysely_commits_a_job_and_a_step_with_their_orders(project: Project) -> 
     check_transactions(project, "with-kysely")
 
 
-@pytest.mark.long
 def test_prisma_commits_a_job_and_a_step_with_their_orders(project: Project) -> None:
     install(project)
     project.append("db.ts", PRISMA)

@@ -1,10 +1,8 @@
 # shellcheck shell=bash
 # The tests in tests/frameworks, which run the recipes of docs/guides/frameworks.md.
 
-# Usage: ensure_frameworks full|long. Only the long tier has Next.js and Prisma, which take 650 MB.
 ensure_frameworks() {
-    local folder=${target:?}/tools/frameworks-$1 include=--omit=dev
-    [ "$1" = full ] || include=--include=dev
+    local folder=${target:?}/tools/frameworks
     ensure_postgres
     ensure_typescript_client
     # The install is editable, so it depends on the checkout's path as well as on the dependencies.
@@ -15,15 +13,13 @@ ensure_frameworks() {
         mkdir -p "$folder"
         cp tests/frameworks/package{,-lock}.json "$folder"
         # Prisma's script would download an engine that only its migrations use.
-        npm ci --prefix "$folder" "$include" --ignore-scripts --loglevel=error --no-audit --no-fund
+        npm ci --prefix "$folder" --ignore-scripts --loglevel=error --no-audit --no-fund
     fi
 }
 
-# Usage: test_frameworks full|long. Needs ensure_frameworks for that tier, and the debug binary.
+# Needs ensure_frameworks and the debug binary.
 test_frameworks() {
-    local markers=long
-    [ "$1" = long ] || markers='not long'
     npm run --prefix clients/typescript --silent build -- --noCheck
-    ACTA_TEST_ORCHESTRATOR=$target/debug/orchestrator ACTA_TEST_FRAMEWORKS=$target/tools/frameworks-$1/node_modules \
-        "$target/tools/frameworks-python/bin/python" -m pytest --quiet -m "$markers" tests/frameworks
+    ACTA_TEST_ORCHESTRATOR=$target/debug/orchestrator ACTA_TEST_FRAMEWORKS=$target/tools/frameworks/node_modules \
+        "$target/tools/frameworks-python/bin/python" -m pytest --quiet tests/frameworks
 }

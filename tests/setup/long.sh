@@ -104,10 +104,10 @@ long_part() {
             -o faulthandler_timeout=1800 tests/packages/test_templates.py
         ;;
     frameworks)
-        ensure_frameworks long
+        ensure_frameworks
         ensure_browser
         build_workspace
-        test_frameworks long
+        test_frameworks
         node --test --test-reporter=spec tests/browser/agent.js
         ;;
     upgrade)

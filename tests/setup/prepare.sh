@@ -29,7 +29,6 @@ ensure_tools() {
     ensure_manual_tools
     ensure_openapi_tools
     ensure_import_linter
-    ensure_frameworks full
 }
 
 # Usage: start_databases postgres [mariadb]. They stop when the calling shell exits.

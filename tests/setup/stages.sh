@@ -4,7 +4,7 @@
 # These need the debug binary, PostgreSQL and the clients.
 quick_stages="rust-plain rust python typescript"
 # These need all tools and both database servers.
-rest_stages="rust-rest python-rest typescript-rest browser scenarios manual frameworks system"
+rest_stages="rust-rest python-rest typescript-rest browser scenarios manual"
 # shellcheck disable=SC2034 # ./test lists them.
 all_stages="build quick-tools $quick_stages format lints tools dependencies scripts docs $rest_stages"
 
@@ -53,8 +53,6 @@ stage() {
         ;;
     scenarios) test_both_clients ;;
     manual) test_manual ;;
-    frameworks) test_frameworks full ;;
-    system) test_system "${target:?}/debug/orchestrator" ;;
     client-packages) test_client_packages ;;
     *) return 2 ;;
     esac
@@ -79,11 +77,11 @@ run_rest_stages() {
     # This has a low priority, and takes the time that the tests leave.
     run_buffered stage "dependencies scripts docs" &
     local checks=$!
-    # Alone, because both fill the cores, and the system's actors have leases of two seconds.
-    run_in_turn stage rust-rest system
-    # `typescript-rest`, `scenarios`, `manual` and `frameworks` all rebuild the client's dist/.
+    # Alone, because it fills the cores.
+    run_in_turn stage rust-rest
+    # `typescript-rest`, `scenarios` and `manual` all rebuild the client's dist/.
     # With a third list, tests pass their time limits on a slow machine.
-    run_side_by_side stage "typescript-rest scenarios manual frameworks" "python-rest browser"
+    run_side_by_side stage "typescript-rest scenarios manual" "python-rest browser"
     wait $checks
 }
 

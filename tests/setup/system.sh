@@ -3,10 +3,7 @@
 
 # Usage: test_system BINARY [PYTEST ARGUMENTS]. Needs ensure_python_client, and an installed PostgreSQL.
 test_system() {
-    local python=${python_client:?}/bin/python ruff=(--no-cache --config clients/python/pyproject.toml tests/system)
-    "$python" -m ruff check "${ruff[@]}" &&
-        "$python" -m ruff format --check "${ruff[@]}" &&
-        ACTA_TEST_ORCHESTRATOR=$(realpath "$1") "$python" -m pytest --quiet tests/system "${@:2}"
+    ACTA_TEST_ORCHESTRATOR=$(realpath "$1") "${python_client:?}/bin/python" -m pytest --quiet tests/system "${@:2}"
 }
 
 ensure_patroni() {
