@@ -245,8 +245,10 @@ impl Links for MemoryQueue {
 
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>> {
         let parents = self.related(&self.id_of(row)?, |edges| &edges.parents);
+        let is_awaited =
+            parents.iter().any(|id| !matches!(self.status(id), LinkStatus::Cancelled | LinkStatus::Missing));
         let parent = parents.into_iter().min_by_key(|id| self.summary(id).map(|job| job.row));
-        Ok(parent.filter(|id| self.status(id) == LinkStatus::Cancelled))
+        Ok(parent.filter(|id| !is_awaited && self.status(id) == LinkStatus::Cancelled))
     }
 
     fn is_linked(&mut self, row: u64) -> Result<bool> {

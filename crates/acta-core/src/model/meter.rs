@@ -162,18 +162,32 @@ impl Meter<'_> {
     /// When so many units are free and no hold is in force, if that is not now.
     pub(crate) fn free_at_us(&self, needed: i64) -> Option<i64> {
         let of_rate = self.pace().map(|pace| pace.until_us - (self.burst() - needed) * pace.interval_us);
-        let of_windows = self.quota.windows.rates().filter_map(|window| {
-            let mut slices: Vec<_> = self.slices(window).collect();
-            slices.sort_by_key(|slice| slice.until_us);
-            // The newest slices may stay, as long as they leave enough room.
-            let mut total = needed;
-            let last_to_leave = slices.into_iter().rfind(|slice| {
-                total += slice.interval_us;
-                total > i64::from(window.count)
-            });
-            last_to_leave.map(|slice| slice.until_us)
-        });
+        let of_windows = self.quota.windows.rates().filter_map(|window| self.room_at_us(window, needed));
         of_windows.chain(of_rate).chain(self.held_until_us()).max().filter(|at| *at > self.now_us)
+    }
+
+    /// When a window has room for so many units, if it has none now.
+    fn room_at_us(&self, window: Rate, needed: i64) -> Option<i64> {
+        let mut slices: Vec<_> = self.slices(window).collect();
+        slices.sort_by_key(|slice| slice.until_us);
+        // The newest slices may stay, as long as they leave enough room.
+        let mut total = needed;
+        let last_to_leave = slices.into_iter().rfind(|slice| {
+            total += slice.interval_us;
+            total > i64::from(window.count)
+        });
+        last_to_leave.map(|slice| slice.until_us)
+    }
+
+    /// When the windows can have admitted so many units, if each is used as soon as it is free.
+    pub(crate) fn admitted_at_us(&self, units: i64) -> i64 {
+        let of_window = |window: Rate| {
+            let count = i64::from(window.count);
+            let (periods, rest) = ((units - 1) / count, (units - 1) % count + 1);
+            let waited_us = periods.saturating_mul(window.period.as_millis() * 1_000);
+            self.room_at_us(window, rest).unwrap_or(self.now_us).saturating_add(waited_us)
+        };
+        self.quota.windows.rates().map(of_window).fold(self.now_us, i64::max)
     }
 
     /// Whether recent starts, a hold or a need still count.

@@ -76,7 +76,7 @@ pub trait Links {
     fn child_count(&mut self, row: u64) -> Result<u64>;
     /// How many of them have each status.
     fn child_counts(&mut self, row: u64) -> Result<ChildCounts>;
-    /// The oldest job that awaits this one as its child, if that is cancelled. The others are its forks.
+    /// The oldest job that awaits this one as its child, if that is cancelled, and so are the others, its forks.
     fn cancelled_parent(&mut self, row: u64) -> Result<Option<JobId>>;
     /// Whether a link leads to or from the job.
     fn is_linked(&mut self, row: u64) -> Result<bool>;

@@ -330,7 +330,8 @@ impl<R: Rows> Rules<'_, R> {
         let (Some(load), identity) = (self.limit_load()?, self.rows.identity(row)?) else {
             return Ok(Operated { state: job.state, changed: false, cancel_requested: false });
         };
-        let of_steps = load.policy.limits.iter().filter(|limit| limit.is_steps_only() && limit.by.is_some());
+        // A step may have used any limit.
+        let of_steps = load.policy.limits.iter().filter(|limit| limit.by.is_some());
         for key in of_steps.map(|limit| limit.key_for(&identity)).chain(load.policy.limit_key(&identity)) {
             for (queue, stored) in load.stored.iter().filter(|(queue, _)| load.counts(&key, queue)) {
                 let own = stored.keys().filter(|stored| untagged(stored).0 == key);

@@ -21,6 +21,9 @@ const MAX_PAUSE_US: i64 = 2_000_000;
 /// The same for a step that comes back to a limit which also counts starts. If it left again, new jobs would take its
 /// units one by one.
 const MAX_PAUSE_AMONG_STARTS_US: i64 = 60_000_000;
+/// A step in line asks again after this long, and then whenever its wait has doubled. Those ahead of it may have been
+/// cancelled, or the limit raised.
+const FIRST_LOOK_MS: i64 = 60_000;
 /// How long after its time a job's places are kept.
 const KEPT_MS: i64 = 86_400_000;
 
@@ -30,7 +33,11 @@ const KEPT_MS: i64 = 86_400_000;
 struct Place {
     limit: Name,
     ticket: Ticket,
-    /// When its job is to run again.
+    /// When it joined the line.
+    since: Timestamp,
+    /// When it should be back for its turn.
+    turn: Timestamp,
+    /// When its job is to run again, which may be earlier.
     wakes_at: Timestamp,
     /// The last claim that has asked for this limit.
     fence: u64,
@@ -45,25 +52,29 @@ impl<R: Rows> Rules<'_, R> {
         check_quantity("cost", Some(request.cost))?;
         let ((row, job), policy) = (self.held(&request.id, &request.claimant)?, self.policy()?);
         let limit = find_limit(&policy, request)?;
-        let identity = if limit.by.is_some() { self.rows.identity(row)? } else { self.rows.outline(row)? };
-        let (key, cost, counts_starts) =
-            (limit.key_for(&identity), request.cost.into(), limit.partition_of(&identity).is_some());
+        let has_partitions = policy.limits.iter().any(|limit| limit.by.is_some());
+        let identity = if has_partitions { self.rows.identity(row)? } else { self.rows.outline(row)? };
+        let (key, cost) = (limit.key_for(&identity), request.cost.into());
         check_fits(&policy, &key, request)?;
 
         let mut places = self.places_of(&request.id)?;
         let had_places = !places.is_empty();
-        if was_woken_by(&mut places, &request.limit, &job) && counts_starts {
-            self.refund_resumption(&key, &identity, job.claimed_at.unwrap_or(self.now))?;
+        if was_woken(&mut places, &job) {
+            for started in policy.limits.iter().filter(|limit| limit.partition_of(&identity).is_some()) {
+                self.refund_resumption(&started.key_for(&identity), &identity, job.claimed_at.unwrap_or(self.now))?;
+            }
         }
-        let load = self.throttle_load()?;
-        let ticket =
-            places.remove(&request.step).filter(|place| place.limit == request.limit).map(|place| place.ticket);
-
-        let (mut line, free_us) =
-            (Line::of(load.meter(&key)), load.meter(&key).free_at_us(cost).unwrap_or(load.now_us));
-        let max_pause_us = if ticket.is_some() && counts_starts { MAX_PAUSE_AMONG_STARTS_US } else { MAX_PAUSE_US };
-        let stored = |line: &Line| line.throttles().map(|(tag, throttle)| (tagged(&key, &tag), throttle));
-        let turn = if request.stays || (line.is_first(ticket) && free_us - load.now_us <= max_pause_us) {
+        let place = places.remove(&request.step).filter(|place| place.limit == request.limit);
+        let (ticket, load) = (place.as_ref().map(|place| place.ticket), self.throttle_load()?);
+        let mut line = Line::of(load.meter(&key));
+        let free_us = load.meter(&key).free_at_us(cost).unwrap_or(load.now_us);
+        let stored = |line: &Line<'_>| -> Vec<_> {
+            line.throttles().map(|(tag, throttle)| (tagged(&key, &tag), throttle)).collect()
+        };
+        let is_among_starts = ticket.is_some() && limit.partition_of(&identity).is_some();
+        let max_pause_us = if is_among_starts { MAX_PAUSE_AMONG_STARTS_US } else { MAX_PAUSE_US };
+        let latest_us = (load.now_us + max_pause_us).min(end_of_pauses_us(&job).unwrap_or(i64::MAX)).max(load.now_us);
+        let turn = if request.stays || (line.is_first(ticket, cost) && free_us <= latest_us) {
             let mut changed = load.charged(&key, cost, Use::Step { at_us: free_us });
             if line.serve(ticket, cost, free_us) {
                 changed.extend(stored(&line));
@@ -72,10 +83,13 @@ impl<R: Rows> Rules<'_, R> {
             StepTurn::RunAfter((free_us - load.now_us).unsigned_abs().div_ceil(1_000))
         } else {
             let (ticket, turn_us) = line.wait(ticket, cost, free_us);
-            self.save_usage(&load, &key, stored(&line).into())?;
-            let wakes_at = Timestamp::from_millis((turn_us - EARLY_US + 999) / 1_000);
-            places
-                .insert(request.step.clone(), Place { limit: limit.name.clone(), ticket, wakes_at, fence: job.fence });
+            self.save_usage(&load, &key, stored(&line))?;
+            let since = place.map_or(self.now, |place| place.since);
+            let early_us = pause_budget_us(&job).map_or(EARLY_US, |budget_us| EARLY_US.min(budget_us / 2));
+            let turn = Timestamp::from_millis((turn_us - early_us + 999) / 1_000).max(self.now.plus_ms(1));
+            let wakes_at = turn.min(self.now.plus_ms(self.now.since_ms(since).max(FIRST_LOOK_MS)));
+            let place = Place { limit: limit.name.clone(), ticket, since, turn, wakes_at, fence: job.fence };
+            places.insert(request.step.clone(), place);
             StepTurn::AskAt(wakes_at)
         };
         if had_places || !places.is_empty() {
@@ -118,19 +132,28 @@ impl<R: Rows> Rules<'_, R> {
         Ok(waiting.min_by_key(|(_, place)| place.wakes_at).map(|(step, place)| {
             let message =
                 format!("its step {:?} is in line for the limit {}", CallId::parse(step).title(), place.limit);
-            Cause { until: Some(place.wakes_at), ..Cause::new(CauseCode::Limited, message) }
+            Cause { until: Some(place.turn), ..Cause::new(CauseCode::Limited, message) }
         }))
     }
 }
 
-/// Whether the job's claim has followed a wait for this limit. That holds only once in a claim.
-fn was_woken_by(places: &mut Places, limit: &Name, job: &JobState) -> bool {
+/// Whether the job's claim has followed a wait for a limit. That holds only once in a claim.
+fn was_woken(places: &mut Places, job: &JobState) -> bool {
     let mut was_woken = false;
-    for place in places.values_mut().filter(|place| place.limit == *limit && place.fence < job.fence) {
+    for place in places.values_mut().filter(|place| place.fence < job.fence) {
         was_woken |= Some(place.wakes_at) <= job.claimed_at;
         place.fence = job.fence;
     }
     was_woken
+}
+
+/// A pause counts towards its job's timeout, so it may take only the first tenth of that.
+fn pause_budget_us(job: &JobState) -> Option<i64> {
+    Some(job.timeout_at()?.since_ms(job.claimed_at?) * 100)
+}
+
+fn end_of_pauses_us(job: &JobState) -> Option<i64> {
+    Some(job.claimed_at?.as_millis() * 1_000 + pause_budget_us(job)?)
 }
 
 fn find_limit<'p>(policy: &'p QueueConfig, UnitRequest { namespace, limit, .. }: &UnitRequest) -> Result<&'p Limit> {

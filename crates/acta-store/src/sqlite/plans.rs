@@ -57,6 +57,7 @@ const MAY_SCAN: &[&str] = &[
     "is_used",     // the first row, if there is one
     "openness",    // a single row
     "format",
+    "index_metadata", // the format's row, and the entries of one job
     "save_format",
     "live_workers", // once, in the migration from 0.1
     "main_file",    // the names of a connection's files

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use acta::ops::{Fork, JobQuery};
+use acta::ops::{Action, Fork, JobAction, JobQuery};
 use acta::{Context, JobError, State, Worker};
 use acta_core::JobId;
 use acta_testkit::fixture::json;
@@ -15,6 +15,7 @@ use crate::streams::Reader;
 on_every_provider! {
     a_fork_has_the_steps_and_events_from_before_its_step,
     a_fork_awaits_the_children_that_it_inherits_and_spawns_the_later_ones,
+    a_child_is_cancelled_only_with_the_last_job_that_awaits_it,
     a_repeated_key_adds_one_fork_which_takes_no_unique_key,
 }
 
@@ -25,6 +26,8 @@ mod rules {
         the_journal_lists_each_call_with_its_failures,
         a_fork_asks_for_later_approvals_again_and_keeps_its_patches,
         a_fork_of_a_waiting_job_leaves_it_waiting,
+        what_had_not_ended_when_the_step_began_runs_again,
+        middleware_changes_only_a_new_payload,
         a_fork_that_cannot_run_is_refused_and_adds_nothing,
     }
 }
@@ -99,8 +102,8 @@ async fn a_fork_has_the_steps_and_events_from_before_its_step(bench: Bench) {
     assert_eq!(Reader::default().read_on(&bench.direct, &new, false).await.text(), "a1 b2 c2");
     assert_eq!(Reader::default().read_on(&bench.direct, &original, false).await.text(), "a1 b1 c1");
     assert_eq!(jobs.journal(&original).await.unwrap(), journal);
-    assert_eq!(json!(bench.item(&new).await)["forkOf"], json!({"id": original, "step": "b"}));
-    assert_eq!(json!(bench.item(&original).await)["forks"], json!([new]));
+    assert_eq!(json!(jobs.get(&new).await.unwrap())["forkOf"], json!({"id": original, "step": "b"}));
+    assert_eq!(json!(jobs.get(&original).await.unwrap())["forks"], json!([new]));
     assert_eq!(jobs.list(JobQuery::new().metadata("customer", "acme")).await.unwrap().jobs.len(), 2);
 
     // A fork needs nothing of its original.
@@ -142,16 +145,63 @@ async fn a_fork_awaits_the_children_that_it_inherits_and_spawns_the_later_ones(b
     assert_ne!(before[1], after[1]);
 }
 
+async fn a_child_is_cancelled_only_with_the_last_job_that_awaits_it(bench: Bench) {
+    let handler = async |order: Order, context: Context| {
+        if order.number > 1 {
+            return context.named("rest").sleep(Duration::from_hours(1)).await;
+        }
+        context.spawn("part", &[Order::new(2)]).await?;
+        context.step("plan", async || Ok(())).await?;
+        context.named("end").wait_for_children().await.map(drop)
+    };
+    let (original, jobs) = (add(&bench).await, bench.direct.jobs());
+    drain(worker(&bench).handle(handler)).await;
+    let child = jobs.list(JobQuery::new()).await.unwrap().jobs[0].id().clone();
+    let new = fork(&bench, &original, Fork::from_step("plan")).await;
+    for (parent, state) in [(original, State::Scheduled), (new, State::Cancelled)] {
+        jobs.apply(&parent, JobAction::Operate(Action::Cancel { force: false })).await.unwrap();
+        drain(worker(&bench).handle(handler)).await;
+        assert_eq!(bench.state(&child).await, state);
+    }
+}
+
+async fn what_had_not_ended_when_the_step_began_runs_again(bench: Bench) {
+    let (original, clock) = (add(&bench).await, Arc::clone(&bench.clock));
+    let handler = move |_: Order, context: Context| {
+        let clock = Arc::clone(&clock);
+        async move {
+            let (began, ended) = (tokio::sync::Notify::new(), tokio::sync::Notify::new());
+            context.step("before", async || Ok(())).await?;
+            let slow = context.step("slow", async || {
+                began.notify_one();
+                ended.notified().await;
+                Ok(())
+            });
+            let beside = async {
+                began.notified().await;
+                context.step("beside", async || Ok(clock.advance_ms(1_000))).await?;
+                ended.notify_one();
+                Ok(())
+            };
+            tokio::try_join!(slow, beside).map(drop)
+        }
+    };
+    drain(worker(&bench).handle(handler)).await;
+    let forked = bench.direct.jobs().fork(&original, Fork::from_step("slow").dry_run()).await.unwrap();
+    assert_eq!(forked.repeats, ["beside", "slow"]);
+}
+
 async fn a_repeated_key_adds_one_fork_which_takes_no_unique_key(bench: Bench) {
     let (order, jobs) = (Order::new(1), bench.direct.jobs());
-    let original = bench.direct.prepare(&order).key("order-1").enqueue().await.unwrap().id;
+    let original = bench.direct.prepare(&order).key("order-1").dedup_key("order-1").enqueue().await.unwrap().id;
     Calls::default().work(&bench).await;
     let first = jobs.fork(&original, Fork::from_step("b").idempotent("k")).await.unwrap();
     let again = jobs.fork(&original, Fork::from_step("b").idempotent("k")).await.unwrap();
     assert_eq!((first.created, again.created, &first.id), (true, false, &again.id));
     assert!(jobs.fork(&original, Fork::from_step("c").idempotent("k")).await.is_err());
-    assert_eq!(json!(bench.item(&original).await)["forks"], json!([first.id]));
-    assert_eq!((jobs.find("order-1").await.unwrap().id(), count(&bench).await), (&original, 2));
+    assert_eq!(json!(jobs.get(&original).await.unwrap())["forks"], json!([first.id]));
+    let keyed = jobs.list(JobQuery::new().key("order-1")).await.unwrap().jobs;
+    assert_eq!((keyed.len(), keyed[0].id(), count(&bench).await), (1, &original, 2));
 }
 
 async fn approve(_: Order, context: Context) -> Result<Value, JobError> {
@@ -226,6 +276,32 @@ async fn a_fork_of_a_waiting_job_leaves_it_waiting(bench: Bench) {
     assert_eq!((output(&bench, &new).await, bench.state(&original).await), (json!([true, 1, 3]), State::Waiting));
     say_yes(&bench, &original, 2).await;
     assert_eq!(output(&bench, &original).await, json!([true, 1, 2]));
+}
+
+struct Doubling;
+
+impl acta::Middleware for Doubling {
+    fn enqueue(&self, _: &acta::Namespace, job: &mut acta::ops::JobSpec) -> acta::Result<()> {
+        let order: Order = serde_json::from_str(job.payload.as_str()).unwrap();
+        job.payload = json(&json!(Order::new(2 * order.number)).to_string());
+        Ok(())
+    }
+
+    fn handle_batch(&self, _: &[Context], next: acta::NextBatch) -> acta::NextBatch {
+        next
+    }
+}
+
+async fn middleware_changes_only_a_new_payload(bench: Bench) {
+    let (ledger, calls) = (bench.direct.clone().middleware(Doubling), Calls::default());
+    let original = ledger.enqueue(&Order::new(1)).await.unwrap().id;
+    calls.work(&bench).await;
+    for (payload, word) in [(None, "c2"), (Some(json(r#"{"number":3}"#)), "c6")] {
+        calls.take();
+        ledger.jobs().fork(&original, Fork::from_step("c").payload(payload)).await.unwrap();
+        calls.work(&bench).await;
+        assert_eq!(calls.take(), word);
+    }
 }
 
 async fn a_fork_that_cannot_run_is_refused_and_adds_nothing(bench: Bench) {

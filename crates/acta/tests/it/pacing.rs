@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use acta::ops::LimitRequest;
+use acta::ops::{Action, JobAction, LimitRequest};
 use acta::{Backoff, Context, JobError, State, Worker};
 use acta_core::JobId;
 use acta_core::model::CauseCode;
@@ -23,6 +23,10 @@ mod rules {
 
     on_every_store! {
         each_try_is_charged,
+        a_pause_takes_at_most_a_tenth_of_its_jobs_timeout,
+        resuming_is_no_start_under_another_limit,
+        a_window_serves_as_many_waiting_steps_at_once_as_it_has_room_for,
+        cancelled_jobs_do_not_keep_their_places,
         a_step_inside_another_that_has_a_limit_keeps_its_worker,
         a_hold_inside_a_step_holds_its_limit,
         a_step_that_can_never_run_fails_its_job_even_if_the_error_is_caught,
@@ -43,10 +47,10 @@ async fn add(bench: &Bench, order: Order) -> JobId {
 struct Model(Arc<Mutex<Vec<u32>>>);
 
 impl Model {
-    /// Works a queue with a handler that has so many steps of this cost. Returns the calls of this run.
-    async fn work(&self, bench: &Bench, queue: &str, steps: usize, cost: u32) -> Vec<u32> {
+    /// Works the queue with a handler that has so many steps of this cost. Returns the calls of this run.
+    async fn work(&self, bench: &Bench, steps: usize, cost: u32) -> Vec<u32> {
         let model = self.clone();
-        drain(Worker::new(&bench.direct, queue).concurrency(1).handle(move |order: Order, context: Context| {
+        drain(Worker::new(&bench.direct, "orders").concurrency(1).handle(move |order: Order, context: Context| {
             let model = model.clone();
             async move {
                 for _ in 0..steps {
@@ -67,13 +71,13 @@ impl Model {
 async fn a_long_wait_uses_no_attempt_and_a_replay_takes_nothing(bench: Bench) {
     limit(&bench, json!({"stepsOnly": true, "windows": ["2500/1m"]})).await;
     let (id, model) = (add(&bench, Order::new(1)).await, Model::default());
-    assert_eq!(model.work(&bench, "orders", 5, 1_200).await.len(), 2);
+    assert_eq!(model.work(&bench, 5, 1_200).await.len(), 2);
     let why = bench.direct.jobs().explain(&id).await.unwrap();
     assert_eq!(why.reason, CauseCode::Limited);
     assert!(json!(why).to_string().contains(r#"its step \"llm#3\" is in line for the limit model"#), "{why:?}");
     for (seconds, calls) in [(58, 0), (2, 2), (60, 1)] {
         bench.pass(seconds);
-        assert_eq!(model.work(&bench, "orders", 5, 1_200).await.len(), calls);
+        assert_eq!(model.work(&bench, 5, 1_200).await.len(), calls);
     }
     assert_eq!(bench.state(&id).await, State::Succeeded);
 }
@@ -81,30 +85,37 @@ async fn a_long_wait_uses_no_attempt_and_a_replay_takes_nothing(bench: Bench) {
 async fn steps_and_starts_share_a_limit(bench: Bench) {
     limit(&bench, json!({"windows": ["3/10m"]})).await;
     let (first, model) = (add(&bench, Order::new(1)).await, Model::default());
-    assert_eq!(model.work(&bench, "orders", 4, 1).await, [1, 1]);
+    assert_eq!(model.work(&bench, 4, 1).await, [1, 1]);
     bench.pass(600);
     // The claim that resumes the job is no start.
-    assert_eq!(model.work(&bench, "orders", 4, 1).await, [1, 1]);
+    assert_eq!(model.work(&bench, 4, 1).await, [1, 1]);
     assert_eq!(bench.state(&first).await, State::Succeeded);
     let (second, third) = (add(&bench, Order::new(2)).await, add(&bench, Order::new(3)).await);
-    assert_eq!(model.work(&bench, "orders", 0, 1).await, [0; 0]);
+    assert_eq!(model.work(&bench, 0, 1).await, [0; 0]);
     assert_eq!((bench.state(&second).await, bench.state(&third).await), (State::Succeeded, State::Ready));
 }
 
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Rush(Order);
+
+impl acta::Job for Rush {
+    const NAME: &'static str = "rush";
+    const QUEUE: &'static str = "rush";
+}
+
 async fn each_partition_has_its_own_units_in_all_queues_that_share_it(bench: Bench) {
-    limit(&bench, json!({"stepsOnly": true, "by": "/customer", "windows": ["1/1h"], "sharedWith": ["jobs/rush"]}))
-        .await;
+    limit(&bench, json!({"stepsOnly": true, "by": "/customer", "windows": ["1/1h"], "sharedWith": ["rush"]})).await;
+    bench.direct.enqueue(&Rush(Order::of("acme", 1))).await.unwrap();
+    drain(Worker::new(&bench.direct, "rush").handle(async |_: Rush, context: Context| {
+        context.prepare_step("llm").limit("model").run(async || Ok(())).await
+    }))
+    .await;
     let model = Model::default();
-    add(&bench, Order::of("acme", 1)).await;
-    assert_eq!(model.work(&bench, "orders", 1, 1).await, [1]);
-    for order in [Order::of("acme", 2), Order::of("globex", 3)] {
-        let mut job = acta::ops::JobSpec::new(acta_testkit::fixture::json(&json!(order).to_string()));
-        job.name = Some(acta::Name::trusted("order"));
-        bench.direct.queue("rush").unwrap().add(acta::ops::AddRequest::new(vec![job])).await.unwrap();
-    }
-    assert_eq!(model.work(&bench, "rush", 1, 1).await, [3]);
+    add(&bench, Order::of("acme", 2)).await;
+    add(&bench, Order::of("globex", 3)).await;
+    assert_eq!(model.work(&bench, 1, 1).await, [3]);
     bench.pass(3_600);
-    assert_eq!(model.work(&bench, "rush", 1, 1).await, [2]);
+    assert_eq!(model.work(&bench, 1, 1).await, [2]);
 }
 
 async fn waiting_steps_are_served_in_order(bench: Bench) {
@@ -114,14 +125,72 @@ async fn waiting_steps_are_served_in_order(bench: Bench) {
         add(&bench, Order::new(number)).await;
     }
     for number in 4..=8 {
-        // A new job runs first, when the next unit has just become free.
-        bench.direct.prepare(&Order::new(number)).priority(if number == 4 { 100 } else { 0 }).enqueue().await.unwrap();
-        let calls = model.work(&bench, "orders", 1, 1).await;
+        // From the second round on, a new job runs first, when the next unit has just become free.
+        bench.direct.prepare(&Order::new(number)).priority(if number == 4 { 0 } else { 100 }).enqueue().await.unwrap();
+        let calls = model.work(&bench, 1, 1).await;
         assert_eq!(calls.len(), 1);
         served.extend(calls);
         bench.pass(60);
     }
     assert_eq!(served, [1, 2, 3, 4, 5]);
+}
+
+async fn a_window_serves_as_many_waiting_steps_at_once_as_it_has_room_for(bench: Bench) {
+    limit(&bench, json!({"stepsOnly": true, "windows": ["3/1h"]})).await;
+    let model = Model::default();
+    for number in 1..=7 {
+        add(&bench, Order::new(number)).await;
+    }
+    for expected in [[1, 2, 3], [4, 5, 6], [7, 8, 9]] {
+        let mut served = model.work(&bench, 1, 1).await;
+        served.sort_unstable();
+        assert_eq!(served, expected);
+        bench.pass(3_600);
+        // It runs before the jobs that are in line.
+        let newcomer = Order::new(if served[0] == 1 { 8 } else { 9 });
+        bench.direct.prepare(&newcomer).priority(100).enqueue().await.unwrap();
+    }
+}
+
+async fn cancelled_jobs_do_not_keep_their_places(bench: Bench) {
+    limit(&bench, json!({"stepsOnly": true, "rate": "1/1m"})).await;
+    let (model, mut ids) = (Model::default(), Vec::new());
+    for number in 1..=9 {
+        ids.push(add(&bench, Order::new(number)).await);
+    }
+    assert_eq!(model.work(&bench, 1, 1).await, [1]);
+    for id in &ids[1..] {
+        bench.direct.jobs().apply(id, JobAction::Operate(Action::Cancel { force: false })).await.unwrap();
+    }
+    add(&bench, Order::new(10)).await;
+    for (seconds, served) in [(0, &[][..]), (126, &[10])] {
+        bench.pass(seconds);
+        assert_eq!(model.work(&bench, 1, 1).await, served);
+    }
+}
+
+async fn a_pause_takes_at_most_a_tenth_of_its_jobs_timeout(bench: Bench) {
+    limit(&bench, json!({"stepsOnly": true, "rate": "1/1s"})).await;
+    let (order, model) = (Order::new(1), Model::default());
+    let job = bench.direct.prepare(&order).max_attempts(1).timeout(Duration::from_secs(5));
+    let id = job.enqueue().await.unwrap().id;
+    for _ in 0..10 {
+        assert_eq!(model.work(&bench, 10, 1).await, [1]);
+        bench.pass(1);
+    }
+    assert_eq!(bench.state(&id).await, State::Succeeded);
+}
+
+async fn resuming_is_no_start_under_another_limit(bench: Bench) {
+    limit(&bench, json!({"stepsOnly": true, "rate": "1/10s"})).await;
+    let other = serde_json::from_value(json!({"windows": ["2/1h"]})).unwrap();
+    bench.direct.queue("orders").unwrap().limits().update("starts", other).await.unwrap();
+    let (id, model) = (add(&bench, Order::new(1)).await, Model::default());
+    for _ in 0..6 {
+        assert_eq!(model.work(&bench, 6, 1).await, [1]);
+        bench.pass(10);
+    }
+    assert_eq!(bench.state(&id).await, State::Succeeded);
 }
 
 async fn each_try_is_charged(bench: Bench) {
@@ -168,10 +237,10 @@ async fn a_hold_inside_a_step_holds_its_limit(bench: Bench) {
     }))
     .await;
     let (id, model) = (add(&bench, Order::new(2)).await, Model::default());
-    assert_eq!(model.work(&bench, "orders", 1, 1).await, [0; 0]);
+    assert_eq!(model.work(&bench, 1, 1).await, [0; 0]);
     assert_eq!(bench.direct.job(&id).await.unwrap().job.standing.fence, 1, "it has started");
     bench.pass(301);
-    assert_eq!(model.work(&bench, "orders", 1, 1).await.len(), 2);
+    assert_eq!(model.work(&bench, 1, 1).await.len(), 2);
 }
 
 async fn a_step_that_can_never_run_fails_its_job_even_if_the_error_is_caught(bench: Bench) {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::{Journal, Nesting};
-use crate::interface::{Restart, Spawned};
+use crate::interface::{Restart, Spawned, TimedStep};
 use crate::model::steps::{CallId, StepName, short};
 use crate::value::{Error, JobId, Json, Result};
 
@@ -60,6 +60,22 @@ impl Cut {
 
     /// The cut for a restart of a job whose last run has `failed` in a step with this title.
     pub fn of(journal: &Journal, restart: &Restart, failed: Option<&str>) -> Result<Self> {
+        Self::keeping_at_most(journal.len(), journal, restart, failed)
+    }
+
+    /// The cut for a fork from the step with this title. It also repeats the steps of parallel branches that ended
+    /// while that one ran. Their times come from one worker's clock, or lie in different claims.
+    pub fn for_fork(steps: &[TimedStep], title: &str, failed: Option<&str>) -> Result<Self> {
+        let timed = || steps.iter().enumerate().filter(|(_, step)| step.times.started_at.is_some());
+        let chosen = timed().find(|(_, step)| title_of(StepName::parse(&step.name)).is_some_and(|own| own == title));
+        let began_at = chosen.and_then(|(_, step)| step.times.started_at);
+        let overlapping = began_at.and_then(|at| timed().find(|(_, step)| step.times.ended_at > Some(at)));
+        let journal: Vec<_> = steps.iter().map(|step| (step.name.clone(), step.value.clone())).collect();
+        let most = overlapping.map_or(steps.len(), |(position, _)| position);
+        Self::keeping_at_most(most, &journal, &Restart::default().from_step(title), failed)
+    }
+
+    fn keeping_at_most(most: usize, journal: &Journal, restart: &Restart, failed: Option<&str>) -> Result<Self> {
         let end = match &restart.from_step {
             Some(title) => match start_of(journal, title) {
                 Some(start) => start,
@@ -70,8 +86,8 @@ impl Cut {
             None if restart.starts_over() => 0,
             None => journal.len(),
         };
-        let (kept, rest) = journal.split_at(end);
-        let renewed = unfinished(kept, rest).chain(renewed_notes(kept, restart));
+        let (kept, rest) = journal.split_at(end.min(most));
+        let renewed = unfinished(kept, restart).chain(renewed_notes(kept, restart));
         let discarded = renewed.chain(rest.iter().map(|(name, _)| name)).cloned().collect();
         let lost = || rest.iter().map(|(name, _)| StepName::parse(name));
         let repeated = lost().filter(|step| step.outcome_of().is_some() || matches!(step, StepName::Ended(_)));
@@ -85,14 +101,15 @@ impl Cut {
     }
 }
 
-/// The steps among the `kept` ones that belong to something without a kept end. A step gets new tries, and a wait whose
-/// signal is discarded gets a new deadline.
-fn unfinished<'j>(kept: &'j Journal, rest: &'j Journal) -> impl Iterator<Item = &'j String> {
+/// The steps among the `kept` ones that belong to something without a kept end. A step gets new tries. In a cut
+/// from a step, a wait for a signal gets a new deadline.
+fn unfinished<'j>(kept: &'j Journal, restart: &Restart) -> impl Iterator<Item = &'j String> + use<'j> {
     let ended: HashSet<_> =
         kept.iter().filter_map(|(name, _)| StepName::parse(name).outcome_of()).map(|call| call.to_string()).collect();
-    let lost: HashSet<_> = rest.iter().map(|(name, _)| name.as_str()).collect();
+    let (names, is_from_step): (HashSet<_>, _) =
+        (kept.iter().map(|(name, _)| name.as_str()).collect(), restart.from_step.is_some());
     kept.iter().map(|(name, _)| name).filter(move |name| match StepName::parse(name) {
-        StepName::Begun(id) => lost.contains(StepName::Ended(id).to_string().as_str()),
+        StepName::Begun(id) => is_from_step && !names.contains(StepName::Ended(id).to_string().as_str()),
         step => step.try_of().is_some_and(|(call, _)| !ended.contains(&call.to_string())),
     })
 }

@@ -129,16 +129,19 @@ impl Plan {
             // The old functions can have dependencies on the tables.
             parts.push(include_str!("../sql/functions/clear.sql").into());
         }
-        for migration in &self.migrations {
-            parts.extend(self.steps_of(migration).map(|step| match step.kind {
-                Kind::Expand | Kind::Contract => step.sql.into(),
-                Kind::Index(name) => format!("DROP INDEX IF EXISTS acta.{name};\n{}", step.sql),
-                Kind::Rewrite(..) => rewrite(step, u64::MAX >> 1, MAX_WAIT_MS, false),
-            }));
-            parts.push(record_migration(migration));
+        let (mut rewrites, mut contraction) = (String::new(), String::new());
+        for step in self.migrations.iter().flat_map(|migration| self.steps_of(migration)) {
+            match step.kind {
+                Kind::Expand => parts.push(step.sql.into()),
+                Kind::Index(name) => parts.push(format!("DROP INDEX IF EXISTS acta.{name};\n{}", step.sql)),
+                Kind::Rewrite(..) => rewrites += &rewrite(step, u64::MAX >> 1, MAX_WAIT_MS, false),
+                Kind::Contract => contraction += step.sql,
+            }
         }
-        parts.push(self.ending());
         parts.extend(if self.is_online() { self.functions() } else { Some(self.release.functions.concat()) });
+        parts.extend([rewrites, contraction]);
+        parts.extend(self.migrations.iter().copied().map(record_migration));
+        parts.push(self.ending());
         if self.found.is_some() { keeping_grants(&parts.concat()) } else { parts.concat() }
     }
 

@@ -25,12 +25,14 @@ pub struct AddRequest {
     pub(crate) key_and_digest: Option<(String, String)>,
     pub(crate) is_shared: bool,
     pub(crate) inheritance: Option<Arc<Inheritance>>,
+    /// The payloads are those of stored jobs, so middleware has already had its say on them.
+    pub(crate) has_stored_payloads: bool,
 }
 
 impl AddRequest {
     /// A request for these jobs.
     pub fn new(jobs: Vec<JobSpec>) -> Self {
-        Self { jobs, key_and_digest: None, is_shared: false, inheritance: None }
+        Self { jobs, key_and_digest: None, is_shared: false, inheritance: None, has_stored_payloads: false }
     }
 
     /// Says whether the jobs come from separate callers. A queue with a cap on its backlog then refuses the request,
@@ -114,9 +116,13 @@ impl Queue {
     /// See [`JobBatch::only_if`].
     #[doc(hidden)]
     pub async fn add_new(&self, request: AddRequest, only_if: Option<Swap>) -> Result<AddOutcome> {
-        let AddRequest { mut jobs, key_and_digest, is_shared, inheritance } = request;
+        let AddRequest { mut jobs, key_and_digest, is_shared, inheritance, has_stored_payloads } = request;
         for (index, job) in jobs.iter_mut().enumerate() {
+            let stored = has_stored_payloads.then(|| job.payload.clone());
             self.ledger.stack.enqueue(&self.namespace, job).map_err(|error| error.at(index))?;
+            if let Some(stored) = stored {
+                job.payload = stored;
+            }
         }
         let store = self.ledger.store();
         // For the other requests, the settings decide nothing here but a warning, and the store applies the current ones.

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use acta_core::interface::{ChunkQuery, Found, Inheritance, LifeParts, LinkQuery, Relation, Restart, StreamOf};
+use acta_core::interface::{ChunkQuery, Found, Inheritance, LifeParts, LinkQuery, Relation, StreamOf};
 use acta_core::model::stream::Chunk;
 use acta_core::model::{JobSpec, LinkStatus};
 use acta_core::rules::journal::{Cut, covered};
@@ -89,9 +89,8 @@ impl CallerOps<'_> {
         store.format().await?.check_forks()?;
         let mut spec = self.spec_of(&found, &fork)?;
         let mut steps = store.life(id.clone(), LifeParts::Steps).await?.steps;
-        let mut journal: Vec<_> = steps.iter().map(|step| (step.name.clone(), step.value.clone())).collect();
         let failed = found.job.detail.exception.as_ref().and_then(|exception| exception.step.as_deref());
-        let cut = Cut::of(&journal, &Restart::default().from_step(&fork.from_step), failed)?;
+        let cut = Cut::for_fork(&steps, &fork.from_step, failed)?;
         self.check_children(&id, cut.children).await?;
         let mut repeats = cut.repeats;
         // These have no saved outcome if they have failed the job, or are still open.
@@ -108,10 +107,11 @@ impl CallerOps<'_> {
         }
         let discarded: HashSet<_> = cut.discarded.iter().collect();
         steps.retain(|step| !discarded.contains(&step.name));
-        journal.retain(|(name, _)| !discarded.contains(name));
+        let journal: Vec<_> = steps.iter().map(|step| (step.name.clone(), step.value.clone())).collect();
         let chunks = self.stream_covered_by(&found.job, &journal).await?;
         spec.attributes.attachments = self.copy_inputs(&queue, &id).await?;
         let mut request = AddRequest::new(vec![spec]);
+        request.has_stored_payloads = fork.payload.is_none();
         request.inheritance = Some(Arc::new(Inheritance { original: (found.job.row, id.clone()), steps, chunks }));
         if let Some(key) = &fork.key {
             let digest =

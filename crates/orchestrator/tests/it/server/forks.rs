@@ -1,5 +1,6 @@
 //! Journals, forks and searches by metadata, over HTTP and on the command line.
 
+use acta_core::{Clock as _, SystemClock};
 use serde_json::{Value, json};
 
 use super::Served;
@@ -83,7 +84,7 @@ fn a_job_took_the_time_since_its_first_claim() {
     let id = fixture.ok("buildout add --queue transactions/t --payload 1");
     let server = Served::start(&fixture, &[]);
     server.ok("POST Q/claim", r#"{"robot": "r"}"#);
-    let pause = json!({"id": id.trim(), "fence": 1, "outcome": "snooze", "until": "1s"});
+    let pause = json!({"id": id.trim(), "fence": 1, "outcome": "snooze", "until": SystemClock.now().plus_ms(1_000)});
     server.ok("POST Q/settle", &json!({"robot": "r", "settlements": [pause]}).to_string());
     server.ok("POST Q/claim", r#"{"robot": "r", "wait": "30s"}"#);
     fixture.ok(&format!("buildout complete {} --fence 2", id.trim()));

@@ -26,6 +26,16 @@ LANGUAGE sql STABLE AS $$
     SELECT l.job FROM acta.links l WHERE l.source = child AND l.is_child ORDER BY l.job LIMIT 1
 $$;
 
+-- That job, if it and those forks are cancelled.
+CREATE OR REPLACE FUNCTION acta._cancelled_parent(child bigint) RETURNS TABLE (job bigint)
+LANGUAGE sql STABLE AS $$
+    SELECT p.job FROM acta._parent_of(child) p
+    WHERE (SELECT s.state FROM acta.standing s WHERE s.job = p.job) = {CANCELLED} AND (
+        SELECT true FROM acta.links l
+        WHERE l.source = child AND l.is_child
+          AND (SELECT s.state FROM acta.standing s WHERE s.job = l.job) <> {CANCELLED} LIMIT 1) IS NULL
+$$;
+
 -- Wakes the workers of these queues at the commit. A transaction that has notified cannot be prepared, so where the
 -- server allows that, an application's transaction leaves the workers to their next poll.
 CREATE OR REPLACE FUNCTION acta._wake(spaces integer[]) RETURNS void

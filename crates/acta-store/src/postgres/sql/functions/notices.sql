@@ -55,8 +55,7 @@ BEGIN
             SELECT o.ctid AS at, o.*, (SELECT d.wait FROM acta.details d WHERE d.job = o.job) FROM acta.standing o
             WHERE o.job = i.job AND o.state < {SUCCEEDED} AND o.flags & {CANCEL_REQUESTED} = 0 LIMIT 1) s
         LEFT JOIN LATERAL (
-            SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = l.job) FROM acta._parent_of(s.job) l
-            WHERE (SELECT o.state FROM acta.standing o WHERE o.job = l.job) = {CANCELLED}
+            SELECT (SELECT j.id FROM acta.jobs j WHERE j.job = l.job) FROM acta._cancelled_parent(s.job) l
             LIMIT 1) p ON true
         LEFT JOIN LATERAL (
             SELECT l.source_id, l.status FROM acta.links l

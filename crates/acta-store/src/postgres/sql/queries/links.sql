@@ -25,8 +25,7 @@ SELECT i.job, o.source, o.id, o.status FROM unnest($1) i (job), LATERAL (
     SELECT l.source, l.source_id, l.status, l.position FROM acta.links l
     WHERE l.job = i.job AND NOT l.is_child AND l.status > {SUCCEEDED}
     UNION ALL
-    SELECT l.job, (SELECT j.id FROM acta.jobs j WHERE j.job = l.job), NULL, NULL FROM acta._parent_of(i.job) l
-    WHERE (SELECT s.state FROM acta.standing s WHERE s.job = l.job) = {CANCELLED}
+    SELECT l.job, (SELECT j.id FROM acta.jobs j WHERE j.job = l.job), NULL, NULL FROM acta._cancelled_parent(i.job) l
 ) o (source, id, status, position)
 ORDER BY o.position
 

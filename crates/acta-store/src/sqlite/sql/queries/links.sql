@@ -78,7 +78,9 @@ FROM acta_links WHERE job = ?1 AND is_child = 1 AND position <= ?2
 -- name: cancelled_parent
 SELECT j.id FROM acta_standing s CROSS JOIN acta_jobs j ON j.job = s.job
 WHERE s.job = (SELECT min(job) FROM acta_links INDEXED BY acta_links_source WHERE source = ?1 AND is_child = 1)
-  AND s.state = 8
+  AND s.state = 8 AND NOT EXISTS (
+    SELECT 1 FROM acta_links l INDEXED BY acta_links_source CROSS JOIN acta_standing o ON o.job = l.job
+    WHERE l.source = ?1 AND l.is_child = 1 AND o.state <> 8)
 
 -- name: is_linked
 SELECT EXISTS (SELECT 1 FROM acta_links WHERE source = ?1) OR EXISTS (SELECT 1 FROM acta_links WHERE job = ?1)
