@@ -79,11 +79,11 @@ impl<R: Rows> Rules<'_, R> {
             if line.serve(ticket, cost, free_us) {
                 changed.extend(stored(&line));
             }
-            self.save_usage(&load, &key, changed)?;
+            self.save_usage(&load, &key, &changed)?;
             StepTurn::RunAfter((free_us - load.now_us).unsigned_abs().div_ceil(1_000))
         } else {
             let (ticket, turn_us) = line.wait(ticket, cost, free_us);
-            self.save_usage(&load, &key, stored(&line))?;
+            self.save_usage(&load, &key, &stored(&line))?;
             let since = place.map_or(self.now, |place| place.since);
             let early_us = pause_budget_us(&job).map_or(EARLY_US, |budget_us| EARLY_US.min(budget_us / 2));
             let turn = Timestamp::from_millis((turn_us - early_us + 999) / 1_000).max(self.now.plus_ms(1));
@@ -110,14 +110,14 @@ impl<R: Rows> Rules<'_, R> {
         if load.now_us >= claimed_at.as_millis() * 1_000 + charged_us {
             return Ok(());
         }
-        self.save_usage(&load, key, vec![(key.into(), Throttle { until_us: pace.until_us - charged_us, ..pace })])
+        self.save_usage(&load, key, &[(key.into(), Throttle { until_us: pace.until_us - charged_us, ..pace })])
     }
 
     fn places_of(&mut self, id: &JobId) -> Result<Places> {
         self.rows.shared(RecordKind::Places, id.as_str(), self.now)?.map_or(Ok(Places::new()), |record| record.decode())
     }
 
-    fn save_usage(&mut self, load: &Load, key: &str, changed: Vec<(String, Throttle)>) -> Result<()> {
+    fn save_usage(&mut self, load: &Load, key: &str, changed: &[(String, Throttle)]) -> Result<()> {
         self.in_queue(load.owner_of(key), |rows| rows.save_throttles(changed.iter().cloned().collect(), load.now_us))
     }
 

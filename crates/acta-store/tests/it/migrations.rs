@@ -52,7 +52,7 @@ fn migration_preserves_a_postgres_ledger() {
     let later = postgres::pending(Some(1)).migrations.len();
     assert_eq!(later, all.migrations.len() - 1);
     let (first, _) = all.script.split_once("-- What PostgreSQL keeps as an expression").unwrap();
-    let record = all.script.lines().find(|line| line.starts_with("INSERT INTO acta.migrations")).unwrap();
+    let record = all.script.split(";\n").find(|sql| sql.trim().starts_with("INSERT INTO acta.migrations")).unwrap();
     sql(&database.url(), &format!("{first}{record}")).unwrap();
     sql(&database.url(), CONTENTS).unwrap();
     sql(&database.url(), &format!("CREATE ROLE {role}; GRANT ALL ON ALL TABLES IN SCHEMA acta TO {role}")).unwrap();

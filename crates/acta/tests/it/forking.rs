@@ -179,7 +179,11 @@ async fn what_had_not_ended_when_the_step_began_runs_again(bench: Bench) {
             });
             let beside = async {
                 began.notified().await;
-                context.step("beside", async || Ok(clock.advance_ms(1_000))).await?;
+                let second = async || {
+                    clock.advance_ms(1_000);
+                    Ok(())
+                };
+                context.step("beside", second).await?;
                 ended.notify_one();
                 Ok(())
             };

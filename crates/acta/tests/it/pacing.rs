@@ -209,7 +209,8 @@ async fn each_try_is_charged(bench: Bench) {
     };
     for (so_far, state) in [(2, State::Scheduled), (3, State::Failed)] {
         drain(Worker::new(&bench.direct, "orders").handle(handler.clone())).await;
-        assert_eq!((tries.0.lock().unwrap().len(), bench.state(&id).await), (so_far, state));
+        assert_eq!(bench.state(&id).await, state);
+        assert_eq!(tries.0.lock().unwrap().len(), so_far);
         bench.pass(60);
     }
 }

@@ -106,7 +106,7 @@ pub fn entries(job: &Job, steps: &[TimedStep]) -> Vec<JournalEntry> {
             }
             _ => {
                 (entry.value, entry.started_at, entry.ended_at) =
-                    (Some(value.clone()), times.started_at, times.ended_at)
+                    (Some(value.clone()), times.started_at, times.ended_at);
             }
         }
     }

@@ -84,7 +84,7 @@ impl Jobs {
             Ok(StepTurn::RunAfter(millis)) => answer.pause_ms = Some(millis).filter(|millis| *millis > 0),
             Ok(StepTurn::AskAt(time)) => answer.pending = Some(PendingWait { signal: None, until: Some(time) }),
             Err(error) if error.is_invalid() => {
-                answer.refused = Some(format!("the step {title:?} cannot run: {error}"))
+                answer.refused = Some(format!("the step {title:?} cannot run: {error}"));
             }
             Err(error) => return Err(error),
         }
