@@ -28,12 +28,21 @@ async function calls(client, key, timed) {
   await timed("find by key", () => Array.fromAsync(queue.find({ key })));
   await timed("find the failed jobs", () => Array.fromAsync(queue.find({ status: "failed" })));
   await timed("find, first page", () => queue.find({ status: "succeeded" }).next());
+  const page = { metadata: { customer: "c0" }, limit: 20 };
+  const { cursor } = await timed("find 20 by metadata", () => queue.find(page));
+  await timed("find the next 20", () => queue.find({ ...page, cursor }));
+  await timed("find 20 by two entries", () => queue.find({ ...page, metadata: { customer: "c0", region: "r0" } }));
+  await timed("find 20 by statuses", () => queue.find({ ...page, status: ["ready", "running"] }));
+  await timed("set_limit, unchanged", () => queue.setLimit("model", { rate: "1000/1s", burst: 1000, stepsOnly: true }));
+  await timed("configure, unchanged", () => queue.configure({ retention: "30d" }));
   const { job, end } = await timed("a worker's first job", () => take(client, queue));
   await timed("job", () => client.job(job.id));
   await timed("progress", () => job.progress("half"));
   await timed("log", () => job.log("a line"));
   await timed("logs", () => client.logs(job.id));
   await timed("step", () => job.step("one", () => 1));
+  await timed("step with a limit", () => job.step("two", () => 2, { limit: "model" }));
+  await timed("steps", () => client.steps(job.id));
   await timed("attach", () => job.attach(file));
   await timed("attachments", () => client.attachments(job.id).list());
   await timed("read_attachment", () => client.attachments(job.id).bytes(basename(file)));
@@ -46,6 +55,9 @@ async function calls(client, key, timed) {
   await timed("succeed, and stop the worker", end);
   await timed("result", () => client.result(job.id));
   await timed("result by key", () => client.result(key, { queue: queue.name }));
+  await timed("fork, dry run", () => client.fork(job.id, { fromStep: "two", dryRun: true }));
+  // The next round would claim it.
+  await client.cancel(await timed("fork", () => client.fork(job.id, { fromStep: "two" })));
   const other = await queue.enqueue(null, { name: "left" });
   await timed("cancel", () => client.cancel(other));
   await timed("restart", () => client.restart(other));
