@@ -232,6 +232,8 @@ fn an_action_refuses_every_blank_condition() {
             assert_eq!(answer.status, 400, "{action} {filter}: {answer:?}");
         }
         let flag = match name {
+            // Its flag takes no value.
+            "children" => continue,
             "q" => "--search".into(),
             "name" => "--job-name".into(),
             _ => format!("--{}", name.replace("finished", "finished-").to_lowercase()),
