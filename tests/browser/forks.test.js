@@ -17,7 +17,7 @@ test("a fork names what runs again, links to its original, and is found by its m
   await page.goto(`/ui/jobs/${job.id}`);
   await assertAccessible(page);
   await assertFitsPhone(page);
-  await button(page, "Fork from <b>ask</b>").click();
+  await button(page, "Fork from here: <b>ask</b>").click();
   const dialog = page.getByRole("dialog");
   await dialog.getByText("runs these again: “<b>ask</b>”, “send”.").waitFor();
   await dialog.getByRole("button", { name: /^Fork from/ }).click();

@@ -24,9 +24,11 @@ run_typescript_script() { npm run --prefix clients/typescript --silent "$1"; }
 
 # Needs both clients, the debug binary and PostgreSQL.
 test_both_clients() {
+    # These have their own parts of ./test long.
+    local slow=(--ignore=tests/clients/test_{neighbours,bad_robots,interruptions,recovery,bank,costs,programs,private_servers}.py)
     require_programs nginx-light nginx
     npm run --prefix clients/typescript --silent build -- --noCheck &&
-        "${python_client:?}/bin/python" -m pytest --quiet tests/clients
+        "${python_client:?}/bin/python" -m pytest --quiet "${slow[@]}" tests/clients
 }
 
 # Installs each client's package into clean environments, and runs its guide and its example.

@@ -157,4 +157,6 @@ check_each_feature() {
         cargo check --quiet -p acta --no-default-features --features "$feature"
     done
     cargo check --quiet --workspace
+    # The README builds the binary with the default features, which no test does.
+    cargo check --quiet -p orchestrator
 }

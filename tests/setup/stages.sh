@@ -22,8 +22,6 @@ stage() {
     lints)
         require_component clippy clippy
         cargo clippy --workspace --all-targets --all-features -- -D warnings
-        # The README builds the binary with the default features, which no test does.
-        cargo check --quiet -p orchestrator
         ;;
     build) build_workspace --tests ;;
     quick-tools) ensure_quick_tools ;;

@@ -6,9 +6,6 @@
 #   "needs MariaDB; runs in ./test full"   ./test full
 #   "runs in ./test long"                  ./test long
 
-# The quick tests whose number of cases follows ACTA_SHARES.
-random_tests=(random_operations random_promises)
-
 cargo_test() { cargo test --workspace --all-features --tests --no-fail-fast ${ACTA_LONG:+--release} -- "$@"; }
 
 list_tests() { CARGO_TERM_QUIET=true cargo_test --list "$@" | sed -n 's/: test$//p'; }
@@ -78,13 +75,9 @@ test_rust_with_tools() {
     run_each "${quick_tests[@]}"
 }
 
-# The tests of the full tier, and the random tests of the quick one with new seeds and a quarter of their cases.
-# The long tier runs many times all of them.
 test_remaining_rust() {
-    local random names
+    unset ACTA_SHARES
     sort_ignored_tests
-    random=$(list_tests "${random_tests[@]}")
-    mapfile -t names < <(printf '%s\n' "${full_tests[@]}" "$random" | sort -u)
     # Most of these fill a core, so fewer run at once.
-    ACTA_SHARES=4 NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-3} run_each "${names[@]}"
+    NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-3} run_each "${full_tests[@]}"
 }

@@ -157,7 +157,8 @@ def test_an_isolated_handler_waits_too(kit):
         worker.limit("model", rate="1/1h", steps_only=True)
         worker.run(wait=0)
         assert [(job.state, job.attempts) for job in queue.find()] == [("scheduled", 0), ("succeeded", 1)]
-        assert kit.driver(worker).finish(jobs[1].id).output == 2
+        # Its fence. It also asks again after 1, 2, 4, 8, 16 and 32 minutes.
+        assert kit.driver(worker).finish(jobs[1].id).output == 8
 
 
 def test_a_cancel_ends_a_short_wait(client, plain, proxy, frequent_heartbeats):

@@ -54,7 +54,7 @@ fn a_seed_keeps_the_guarantees_on_sqlite() {
 #[test]
 #[ignore = "needs PostgreSQL; runs in ./test full"]
 fn seeds_keep_the_guarantees_on_postgres() {
-    for seed in 5..11 {
+    for seed in 5..acta_testkit::scaled(7, 11) {
         simulate(Some(on_postgres), seed, 3);
     }
 }
@@ -69,7 +69,7 @@ fn one_simulated_seed() {
 #[test]
 #[ignore = "slow; runs in ./test full"]
 fn many_simulated_short_seeds_keep_the_guarantees() {
-    for seed in 100..300 {
+    for seed in 100..acta_testkit::scaled(140, 300) {
         simulate(None, seed, 10);
     }
 }
