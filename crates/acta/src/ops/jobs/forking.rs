@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use acta_core::interface::{ChunkQuery, Found, Inheritance, LifeParts, LinkQuery, Relation, StreamOf};
+use acta_core::model::steps::StepName;
 use acta_core::model::stream::Chunk;
 use acta_core::model::{JobSpec, LinkStatus};
 use acta_core::rules::journal::{Cut, covered};
@@ -91,7 +92,9 @@ impl CallerOps<'_> {
         let mut steps = store.life(id.clone(), LifeParts::Steps).await?.steps;
         let failed = found.job.detail.exception.as_ref().and_then(|exception| exception.step.as_deref());
         let cut = Cut::for_fork(&steps, &fork.from_step, failed)?;
-        self.check_children(&id, cut.children).await?;
+        if steps.iter().any(|step| matches!(StepName::parse(&step.name), StepName::Spawn(_))) {
+            self.check_children(&id, cut.children).await?;
+        }
         let mut repeats = cut.repeats;
         // These have no saved outcome if they have failed the job, or are still open.
         for title in [fork.from_step.as_str()]
